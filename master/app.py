@@ -13,12 +13,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from master.api.frontend.flags import count_front_ends
 from master.api.http.metrics import http_families
 from master.api.http.server import MasterHttpServer
 from master.api.libprocess import service as v0
 from master.api.libprocess.callbacks import parse_networks
 from master.api.metrics.ensemble import EnsembleMonitor
 from master.api.metrics.exporter import PREFIX, MasterMetrics
+from master.api.metrics.front_ends import front_end_families
 from master.api.metrics.protections import protection_families
 from master.api.operator.agent_client import AgentChannels
 from master.api.runtime import memory
@@ -71,6 +73,7 @@ from mesos_py.v1.backup_pb2_grpc import add_RegistryServiceServicer_to_server
 from mesos_py.version import MESOS_VERSION, VERSION
 
 if TYPE_CHECKING:
+    from master.api.frontend.pool import FrontEndPool
     from master.issuing import Issuing
     from master.registry.zookeeper import ZooKeeperStorage
 
@@ -127,6 +130,7 @@ class MasterDaemon:
         self._history: TaskHistory | None = None
         self._leader_state = LeaderState()
         self._fair_queue: FairQueue | None = None
+        self._front_ends: FrontEndPool | None = None
         self._leadership: Leadership | None = None
         self._leader_changed = asyncio.Event()
         self._rotation: Rotation | None = None
@@ -151,6 +155,7 @@ class MasterDaemon:
             stack.callback(uploads.close)
             server = GrpcServer(flags.front, self._guard)
             self._fair_queue = server.fair_queue
+            self._add_front_ends(server)
             self.port = server.bind(flags.ip, flags.port)
             self._leader_state.own = Address(
                 self._grpc_host or self._advertised_ip(), flags.advertise_port or self.port
@@ -213,6 +218,7 @@ class MasterDaemon:
                 raise InvalidValue("--ip", flags.ip, reason)
         parse_networks(flags.v0_callback_networks)
         check_backup_flags(flags)
+        count_front_ends(flags, flags.front)
         make_allocator(flags, parse_weights(flags.weights))
         if flags.usage_half_life_s and flags.allocator not in ALLOCATORS:
             log.warning(
@@ -250,6 +256,15 @@ class MasterDaemon:
         guard.job_login = self._leader_state.job_login
         guard.on_acls_changed(self._acls_changed)
         guard.start()
+
+    def _add_front_ends(self, server: GrpcServer) -> None:
+        """Let the server start front-end processes once the cluster is large."""
+        flags = self.flags
+        if count := count_front_ends(flags, flags.front):
+            from master.api.frontend.pool import FrontEndPool
+
+            pool = FrontEndPool(server.server, count, flags.front_end_threshold, flags.log_format)
+            self._front_ends = server.server.front_ends = pool
 
     def _start_history(self, stack: contextlib.AsyncExitStack) -> None:
         """Set up the task history unless it is disabled. Raises InvalidValue."""
@@ -497,7 +512,8 @@ class MasterDaemon:
         backups = backup_families(PREFIX, self._rotation, unused=unused)
         security = [*security_families(PREFIX, self._guard), *protection_families(self._guard)]
         ensemble = self._ensemble.families()
-        return rendered([*stats.families(caller), *http, *security, *backups, *ensemble])
+        servers = [*http, *front_end_families(self._front_ends)]
+        return rendered([*stats.families(caller), *servers, *security, *backups, *ensemble])
 
     async def run_until(self, ended: asyncio.Event) -> None:
         """Run until `ended` is set, propagating any fatal error."""

@@ -15,8 +15,9 @@ from typing import Any, TypeAlias
 import grpc
 import grpc.aio
 
+from master.api.runtime.batch_encoding import MAX_BATCH_BYTES, MAX_BATCH_ITEMS
 from master.api.runtime.link import Link
-from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler, Streams
+from master.api.stream_handler import StreamHandler, Streams
 from mesos_py.base.address import readable_peer
 from mesos_py.errors import NotLeader, Unavailable
 from mesos_py.security.caller import Caller

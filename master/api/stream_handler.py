@@ -7,7 +7,7 @@ This module decides what reaches the core, and how a stream ends.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from master.api.runtime.link import Link
 from master.api.runtime.links import Links
@@ -21,9 +21,6 @@ from mesos_py.telemetry import logs
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.streams")
-
-MAX_BATCH_ITEMS: Final = 5_000
-MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
 
 OnCall: TypeAlias = Callable[[int, Any, Now], None]
 OnEnd: TypeAlias = Callable[[int, Now], None]
@@ -50,7 +47,7 @@ class StreamHandler:
         self.links = links
         # Decodes a serialized batch of calls.
         self.parse = parse
-        self._on_call = on_call
+        self.on_call = on_call
         self._on_end = on_end
         # Serialized fields appended to each outgoing batch.
         self.tail = b""
@@ -88,7 +85,7 @@ class StreamHandler:
             self.shell.rearm_soon()
 
     def _run_calls(self, link: Link, batch: Any) -> bool:
-        on_call, number, now = self._on_call, link.number, self.shell.now()
+        on_call, number, now = self.on_call, link.number, self.shell.now()
         # This is `Shell.guarded`, inlined. Slicing a repeated field is faster than iterating.
         try:
             for call in batch.calls[:]:
@@ -101,7 +98,7 @@ class StreamHandler:
 
     def handle_call(self, link: int, call: Any) -> bool:
         """Pass a single call to the core. Return False if it raised."""
-        return self.shell.guarded(self._on_call_step, self._on_call, link, call, self.shell.now())
+        return self.shell.guarded(self._on_call_step, self.on_call, link, call, self.shell.now())
 
     def handle_eof(self, link: Link) -> None:
         """Close a link whose peer has stopped sending, discarding its queued events."""
@@ -123,10 +120,14 @@ class StreamHandler:
         self.links.forget(link)
         if (untrack := self._untrack.pop(link.number, None)) is not None:
             untrack()
+        self.report_end(link.number, rearm)
+
+    def report_end(self, link: int, rearm: Callable[[], None]) -> None:
+        """Tell the core that a link has closed."""
         shell = self.shell
         # The core must not run after the term has ended.
         if not shell.lease.ended.is_set():
-            shell.guarded(self._on_end_step, self._on_end, link.number, shell.now())
+            shell.guarded(self._on_end_step, self._on_end, link, shell.now())
             rearm()
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from master.api.runtime.batch_encoding import MAX_BATCH_BYTES, MAX_BATCH_ITEMS
 from master.api.runtime.link import Link
-from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler
+from master.api.stream_handler import StreamHandler
 from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
 from mesos_py.v1.jobs_pb2 import Input
 

@@ -7,5 +7,6 @@ Clients are ordinary gRPC clients.
 
 `frames` and `headers` define the wire format, `connection` and `stream` implement the protocol
 within `limits`, `server` routes calls, `calls` runs those with a single request, and `handlers`
-adapts scheduler and agent streams.
+adapts scheduler and agent streams. In a large cluster, most connections run in the child processes
+of `master.api.frontend`.
 """

@@ -4,15 +4,43 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 import grpc
 
 from master.api.http2 import frames, status
-from master.api.http2.stream import Stream
 from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
+
+
+class Client(Protocol):
+    """The address and verified certificate of a connection's peer."""
+
+    peer: str
+    certificate: bytes | None
+
+
+class CallStream(Protocol):
+    """The part of `Stream` that a call uses, which a stream in a front end provides too."""
+
+    answered: bool
+    done: bool
+    max_message_bytes: int
+
+    @property
+    def connection(self) -> Client: ...
+
+    @property
+    def ready(self) -> bool: ...
+
+    def wait(self) -> None: ...
+
+    def send(self, message: bytes) -> None: ...
+
+    def finish(self, trailer: bytes) -> None: ...
+
+    def reset(self) -> None: ...
 
 
 class _Aborted(Exception):
@@ -56,7 +84,7 @@ class UnaryCall:
     __slots__ = ("_context", "_handler", "_request", "_spawn", "_stream", "_task", "_writable")
 
     def __init__(
-        self, stream: Stream, handler: Any, context: Context, spawn: Callable[[Any], Any]
+        self, stream: CallStream, handler: Any, context: Context, spawn: Callable[[Any], Any]
     ) -> None:
         self._stream = stream
         self._handler = handler
@@ -124,6 +152,6 @@ class UnaryCall:
             if stream.done:
                 raise asyncio.CancelledError
             self._writable.clear()
-            stream.connection.wait(stream)
+            stream.wait()
             await self._writable.wait()
         stream.send(message)

@@ -65,6 +65,7 @@ class Connection(asyncio.Protocol):
 
     __slots__ = (
         "_block",
+        "_blocked",
         "_clock",
         "_closed",
         "_deferred",
@@ -77,6 +78,7 @@ class Connection(asyncio.Protocol):
         "_last_stream_id",
         "_listener",
         "_out",
+        "_pending_bytes",
         "_preface_checks",
         "_preface_received",
         "_received",
@@ -117,6 +119,9 @@ class Connection(asyncio.Protocol):
         self._waiting: dict[int, Stream] = {}
         self._unparsed = b""
         self._preface_received = self._closed = self._deferred = False
+        # See `add_pending`. While blocked, input is deferred but has no place in the fair queue.
+        self._pending_bytes = 0
+        self._blocked = False
         # The type that the next frame must have, if any.
         self._expected: int | None = frames.SETTINGS
         # Frames requiring a reply that arrived since writing was paused.
@@ -168,6 +173,13 @@ class Connection(asyncio.Protocol):
         # Enforced when the next stream opens, so a client may always cancel all of its calls.
         self._reset_budget.tokens += 1 if stream.answered else -1
         self._listener.ended()
+
+    def add_pending(self, size: int) -> None:
+        """Count input that waits for another process, or with a negative size, release it."""
+        self._pending_bytes += size
+        if self._blocked and self._pending_bytes <= limits.MAX_PENDING_BYTES:
+            self._blocked = False
+            self._fair_queue.queue(self._process_deferred)
 
     # --- For the server --------------------------------------------------------------------------
 
@@ -302,6 +314,9 @@ class Connection(asyncio.Protocol):
             self._preface_received = True
         streams = self.streams
         while total - at >= HEAD_BYTES:
+            if self._pending_bytes > limits.MAX_PENDING_BYTES:
+                self._blocked = self._deferred = True
+                break
             word, flags, number = HEAD.unpack_from(data, at)
             size, kind = word >> 8, word & 0xFF
             if size > FRAME_BYTES:

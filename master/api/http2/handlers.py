@@ -14,9 +14,10 @@ from functools import partial
 from master.api.http2 import frames
 from master.api.http2.flusher import Flusher
 from master.api.http2.stream import Stream
+from master.api.runtime.batch_encoding import MAX_BATCH_BYTES, MAX_BATCH_ITEMS
 from master.api.runtime.link import Link
 from master.api.runtime.shell import Shell
-from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler, Streams
+from master.api.stream_handler import StreamHandler, Streams
 from mesos_py.errors import MesosPyError, NotLeader, Unavailable
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard

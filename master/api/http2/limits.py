@@ -23,6 +23,10 @@ MAX_UNREAD: Final = 100_000
 # Calls that need no login: the number per connection, and the size of a request.
 MAX_PUBLIC_CALLS: Final = 100
 MAX_PUBLIC_MESSAGE_BYTES: Final = FRAME_BYTES
+# A front end stops reading a connection while this much of its input waits for the scheduling
+# process. A stream whose login is being checked counts as POSTPONED_STREAM_BYTES plus its data.
+MAX_PENDING_BYTES: Final = 1024 * 1024
+POSTPONED_STREAM_BYTES: Final = 4096
 
 # Streams that are reset or rejected without a response. Each response allows one more.
 RESET_BURST: Final = 10_000

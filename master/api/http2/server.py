@@ -1,31 +1,59 @@
-"""The built-in gRPC server: routing, authentication, keepalive and shutdown."""
+"""The built-in gRPC server: routing, authentication and shutdown."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import itertools
+import socket
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import Any, NamedTuple, Protocol
 
 from master.api.http2 import frames, limits, status
 from master.api.http2.acceptor import Acceptor, listen
-from master.api.http2.calls import Context, UnaryCall
-from master.api.http2.connection import CHECK_INTERVAL_S, Connection
+from master.api.http2.calls import CallStream, Client, Context, UnaryCall
+from master.api.http2.connection import Connection
+from master.api.http2.connection_set import ConnectionSet
 from master.api.http2.flusher import Flusher
 from master.api.http2.handlers import StreamAdapter, trailer_of
 from master.api.http2.handshakes import Handshakes
-from master.api.http2.stream import Receiver, Stream, StreamTransport
+from master.api.http2.stream import Receiver, Stream
 from master.api.http2.tls import TlsLayer
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from mesos_py.errors import MesosPyError
 from mesos_py.model import job_credentials
+from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
-# Keepalive checks are staggered over this number of connection groups.
-_GROUPS: Final = 10
+
+class LinkRequest(NamedTuple):
+    """The authenticated peer of a new scheduler or agent stream."""
+
+    caller: Caller
+    is_agent: bool
+
+
+class FrontEnds(Protocol):
+    """Other processes that can serve connections."""
+
+    def take(self, accepted: socket.socket) -> bool:
+        """Take over a connection, or return False to leave it to the server."""
+        ...
+
+    async def stop(self, grace_s: float) -> None: ...
+
+
+class _SocketAcceptor(Acceptor):
+    """An acceptor that passes each socket to `serve` instead of creating a transport."""
+
+    def __init__(
+        self, listening: socket.socket, serve: Callable[[socket.socket], Awaitable[None]]
+    ) -> None:
+        super().__init__(listening, asyncio.Protocol)
+        self._serve = serve
+
+    async def _connect(self, accepted: socket.socket) -> None:
+        await self._serve(accepted)
 
 
 class Http2Server:
@@ -36,31 +64,28 @@ class Http2Server:
     """
 
     def __init__(self, fair_queue: FairQueue, guard: Guard) -> None:
-        self._guard = guard
+        self.guard = guard
         self._methods: dict[str, Any] = {}
         self._public_methods: dict[str, Any] = {}
         # Includes calls that have ended since their connection's last public call.
-        self._public_calls: dict[StreamTransport, list[Stream]] = {}
+        self._public_calls: dict[Client, list[CallStream]] = {}
         self._stream_realms: dict[str, Realm] = {}
         self._wait_for_streams: Callable[[], Awaitable[Streams]] | None = None
-        self._current_streams: Callable[[], Streams | None] = lambda: None
+        self.current_streams: Callable[[], Streams | None] = lambda: None
         self._flusher = Flusher()
-        self._fair_queue = fair_queue
+        self.fair_queue = fair_queue
         self._acceptors: list[Acceptor] = []
-        self._handshakes = Handshakes(fair_queue, guard.reject_handshake, self._report_backlog)
-        self._groups: list[dict[Connection, None]] = [{} for _ in range(_GROUPS)]
-        self._numbers = itertools.count()
-        self._keepalive_timer: asyncio.TimerHandle | None = None
+        self._handshakes = Handshakes(fair_queue, guard.reject_handshake, self.report_backlog)
+        self._connections = ConnectionSet()
         self._calls: set[asyncio.Task[None]] = set()
-        # Set whenever a stream or a connection has ended.
-        self._changed = asyncio.Event()
+        self.front_ends: FrontEnds | None = None
 
     # --- grpc.aio.Server interface ---------------------------------------------------------------
 
     def bind(self, ip: str, port: int) -> int:
         """Bind a listening socket and return its port. Raises like `rpc.bind`."""
         bound = listen(ip, port)
-        self._acceptors.append(Acceptor(bound, self._connection))
+        self._acceptors.append(_SocketAcceptor(bound, self.serve))
         return int(bound.getsockname()[1])
 
     def add_generic_rpc_handlers(self, handlers: object) -> None:
@@ -83,7 +108,7 @@ class Http2Server:
         `now` returns the current term's handlers, if any.
         `wait_for_streams` waits for an imminent term.
         """
-        self._current_streams, self._wait_for_streams = now, wait_for_streams
+        self.current_streams, self._wait_for_streams = now, wait_for_streams
         for module, service, method, realm in (
             (scheduler_pb2, "SchedulerService", "Subscribe", Realm.FRAMEWORKS),
             (agent_pb2, "AgentService", "Connect", Realm.AGENTS),
@@ -94,78 +119,82 @@ class Http2Server:
     async def start(self) -> None:
         for acceptor in self._acceptors:
             acceptor.start()
-        self._check_keepalives(0)
+        self._connections.start_keepalives()
 
     async def stop(self, grace_s: float) -> None:
         """Stop accepting calls, allow `grace_s` for active ones, then close all connections."""
-        if self._keepalive_timer is not None:
-            self._keepalive_timer.cancel()
         for acceptor in self._acceptors:
             await acceptor.close()
         self._handshakes.abort_all()
-        for connection in self._connections():
-            connection.go_away()
-        await self._until(lambda: not any(c.streams for c in self._connections()), grace_s)
-        for connection in self._connections():
-            connection.close()
-        # Abort peers that do not read their remaining output.
-        await self._until(lambda: not self._connections(), grace_s)
-        for connection in self._connections():
-            connection.abort()
-        await self._until(lambda: not self._connections(), grace_s)
+        closing = [self._connections.close(grace_s)]
+        if self.front_ends is not None:
+            closing.append(self.front_ends.stop(grace_s))
+        await asyncio.gather(*closing)
         for call in self._calls:
             call.cancel()
         await asyncio.gather(*self._calls, return_exceptions=True)
 
-    async def _until(self, condition: Callable[[], bool], within_s: float) -> None:
-        """Wait up to `within_s` for `condition`, rechecking when a stream or connection ends."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(within_s):
-                while not condition():
-                    self._changed.clear()
-                    await self._changed.wait()
+    # --- New connections -------------------------------------------------------------------------
 
-    def _connections(self) -> list[Connection]:
-        return [connection for group in self._groups for connection in group]
+    @property
+    def connection_count(self) -> int:
+        """The number of connections in this process, including unfinished handshakes."""
+        return len(self._connections) + len(self._handshakes.timeouts)
+
+    async def serve(self, accepted: socket.socket) -> None:
+        """Serve a new connection, in a front end or in this process."""
+        if self.front_ends is not None and self.front_ends.take(accepted):
+            return
+        try:
+            await asyncio.get_running_loop().connect_accepted_socket(self._connection, accepted)
+        except OSError:
+            accepted.close()  # The client has already disconnected.
 
     def _connection(self) -> asyncio.Protocol:
-        connection, tls = Connection(self, self._flusher, self._fair_queue), self._guard.tls
+        connection, tls = Connection(self, self._flusher, self.fair_queue), self.guard.tls
         if tls is None:
             return connection
         return TlsLayer(tls.context("h2"), connection, self._handshakes)
 
-    def _report_backlog(self) -> None:
-        if (streams := self._current_streams()) is not None:
+    def report_backlog(self) -> None:
+        """Tell the core that handshakes are waiting."""
+        if (streams := self.current_streams()) is not None:
             shell = streams.agents.shell
             shell.core.connections_waiting(shell.now())
-
-    def _check_keepalives(self, group: int) -> None:
-        loop = asyncio.get_running_loop()
-        self._keepalive_timer = loop.call_later(
-            CHECK_INTERVAL_S / _GROUPS, self._check_keepalives, (group + 1) % _GROUPS
-        )
-        for connection in list(self._groups[group]):
-            connection.check_keepalive()
 
     # --- Connection callbacks --------------------------------------------------------------------
 
     def made(self, connection: Connection) -> None:
-        self._groups[next(self._numbers) % _GROUPS][connection] = None
+        self._connections.add(connection)
         if connection.certificate is not None:
-            connection.certificate = self._guard.read_ahead(connection.certificate)
+            connection.certificate = self.guard.read_ahead(connection.certificate)
 
     def ended(self) -> None:
-        self._changed.set()
+        self._connections.stream_ended()
 
     def lost(self, connection: Connection) -> None:
-        self._changed.set()
-        self._public_calls.pop(connection, None)
-        for group in self._groups:
-            group.pop(connection, None)
+        self._connections.remove(connection)
+        self.forget(connection)
 
     def opened(self, stream: Stream, path: str, headers: Mapping[str, str]) -> Receiver | None:
         if (timeout_s := frames.timeout_s(headers.get("grpc-timeout"))) is not None:
             stream.set_deadline(timeout_s)
+        routed = self.route(stream, path, headers.get("authorization"))
+        if not isinstance(routed, LinkRequest):
+            return routed
+        adapter = StreamAdapter(stream, self._flusher, self.guard, routed.caller)
+        if (streams := self.current_streams()) is not None:
+            adapter.begin(streams.agents if routed.is_agent else streams.schedulers)
+        else:
+            self.spawn(adapter.begin_when_leading(self.wait_for_streams, routed.is_agent))
+        return adapter
+
+    # --- Routing, also for the streams in front ends ---------------------------------------------
+
+    def route(
+        self, stream: CallStream, path: str, authorization: str | None
+    ) -> UnaryCall | LinkRequest | None:
+        """Authenticate a new stream and find its handler, or finish the stream and return None."""
         if path in self._public_methods:
             return self._public_call(stream, self._public_methods[path])
         realm, handler = self._stream_realms.get(path), self._methods.get(path)
@@ -173,10 +202,9 @@ class Http2Server:
             stream.finish(frames.trailer(status.UNIMPLEMENTED, f"no such method: {path[:200]}"))
             return None
         peer, certificate = stream.connection.peer, stream.connection.certificate
-        authorization = headers.get("authorization")
         try:
             # Authenticate before any message is buffered or decompressed.
-            caller = self._guard.caller(
+            caller = self.guard.caller(
                 realm or Realm.OPERATOR,
                 authorization,
                 certificate,
@@ -188,17 +216,19 @@ class Http2Server:
             return None
         if realm is None:
             context = Context(peer, authorization, certificate)
-            return UnaryCall(stream, handler, context, self._spawn)
-        adapter = StreamAdapter(stream, self._flusher, self._guard, caller)
-        streams, agent = self._current_streams(), realm is Realm.AGENTS
-        if streams is not None:
-            adapter.begin(streams.agents if agent else streams.schedulers)
-        else:
-            assert self._wait_for_streams is not None
-            self._spawn(adapter.begin_when_leading(self._wait_for_streams, agent))
-        return adapter
+            return UnaryCall(stream, handler, context, self.spawn)
+        return LinkRequest(caller, realm is Realm.AGENTS)
 
-    def _public_call(self, stream: Stream, handler: Any) -> Receiver | None:
+    def forget(self, connection: Client) -> None:
+        """Drop what `route` has recorded about a connection that has closed."""
+        self._public_calls.pop(connection, None)
+
+    async def wait_for_streams(self) -> Streams:
+        """Return the handlers of the current or an imminent term, or raise NotLeader."""
+        assert self._wait_for_streams is not None
+        return await self._wait_for_streams()
+
+    def _public_call(self, stream: CallStream, handler: Any) -> UnaryCall | None:
         connection = stream.connection
         others = [each for each in self._public_calls.get(connection, ()) if not each.done]
         if len(others) >= limits.MAX_PUBLIC_CALLS:
@@ -207,9 +237,10 @@ class Http2Server:
             return None
         self._public_calls[connection] = [*others, stream]
         stream.max_message_bytes = limits.MAX_PUBLIC_MESSAGE_BYTES
-        return UnaryCall(stream, handler, Context(connection.peer, None, None), self._spawn)
+        return UnaryCall(stream, handler, Context(connection.peer, None, None), self.spawn)
 
-    def _spawn(self, work: Any) -> asyncio.Task[None]:
+    def spawn(self, work: Any) -> asyncio.Task[None]:
+        """Start a task that `stop` cancels."""
         task: asyncio.Task[None] = asyncio.create_task(work)
         self._calls.add(task)
         task.add_done_callback(self._calls.discard)

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from master.api.http2 import frames, status
 from master.api.http2.compression import MessageRejected, decompress
 from master.api.http2.frames import MESSAGE_HEAD, PREFIX_BYTES, Code, frame
-from master.api.http2.limits import BYTES_PER_CONTROL, CONTROL_PER_MESSAGE, Budget
+from master.api.http2.limits import (
+    BYTES_PER_CONTROL,
+    CONTROL_PER_MESSAGE,
+    POSTPONED_STREAM_BYTES,
+    Budget,
+)
 from mesos_py.transport import rpc
 
 # Stream-level flow-control window for incoming data.
@@ -69,6 +75,10 @@ class StreamTransport(Protocol):
         """Remove a closed stream."""
         ...
 
+    def add_pending(self, size: int) -> None:
+        """Count input that waits for another process, or with a negative size, release it."""
+        ...
+
 
 class Stream:
     """An HTTP/2 stream that carries one gRPC call."""
@@ -81,6 +91,7 @@ class Stream:
         "_held",
         "_partial",
         "_pending_trailer",
+        "_postponed",
         "_unsent",
         "answered",
         "connection",
@@ -88,6 +99,7 @@ class Stream:
         "encoding",
         "max_message_bytes",
         "number",
+        "on_close",
         "receiver",
         "remote_done",
         "window",
@@ -116,11 +128,38 @@ class Stream:
         self._unsent: bytes | memoryview = b""
         self._deadline: asyncio.TimerHandle | None = None
         self._pending_trailer: bytes | None = None
+        # The data that arrived between `postpone` and `resume`.
+        self._postponed: bytearray | None = None
+        self.on_close: Callable[[], None] | None = None
 
     @property
     def ready(self) -> bool:
         """Whether the stream can start sending another message."""
         return not (self._unsent or self.done or self.connection.paused) and self.window > 0
+
+    def wait(self) -> None:
+        """Have the receiver's `writable` called when the stream is `ready` again."""
+        self.connection.wait(self)
+
+    def postpone(self) -> None:
+        """Keep incoming data without decoding it. `resume` must follow, even after a reset."""
+        self._postponed = bytearray()
+        self.connection.add_pending(POSTPONED_STREAM_BYTES)
+
+    def resume(self, receiver: Receiver | None) -> None:
+        """Give `receiver` what has happened since `postpone`. None discards the data."""
+        assert self._postponed is not None
+        data, self._postponed = bytes(self._postponed), None
+        self.connection.add_pending(-POSTPONED_STREAM_BYTES - len(data))
+        if receiver is None:
+            return
+        if self.done:
+            receiver.gone()
+            return
+        self.receiver = receiver
+        self._reassemble(data)
+        if self.remote_done:
+            self._end_input()
 
     def set_deadline(self, timeout_s: float) -> None:
         """End the call with DEADLINE_EXCEEDED after `timeout_s`."""
@@ -143,6 +182,8 @@ class Stream:
         if self._deadline is not None:
             self._deadline.cancel()
         self.connection.forget(self)
+        if self.on_close is not None:
+            self.on_close()
 
     # --- Sending ---------------------------------------------------------------------------------
 
@@ -245,9 +286,11 @@ class Stream:
 
     def half_close(self) -> None:
         """Handle END_STREAM from the peer."""
-        if self.remote_done:
-            return
-        self.remote_done = True
+        if not self.remote_done:
+            self.remote_done = True
+            self._end_input()
+
+    def _end_input(self) -> None:
         if self._partial:
             self._refuse(status.INTERNAL, "the stream ended in the middle of a message")
         elif self.receiver is not None:
@@ -257,6 +300,10 @@ class Stream:
         """Consume a DATA payload and deliver the messages that it completes."""
         receiver, size = self.receiver, len(payload)
         if receiver is None:
+            if self._postponed is not None:
+                self._postponed.extend(payload)
+                self.connection.add_pending(size)
+                return
             # The call is finishing; discard further input.
             self._partial = None
             self.grant(size)

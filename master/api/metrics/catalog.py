@@ -23,6 +23,10 @@ PROCESS: Final = {
     "http_failures_total": "HTTP requests that failed with an internal error",
     "http_crowded_out_total": "HTTP connections closed or rejected at the connection limit",
     "http_unreadable_total": "HTTP requests with a malformed header or body",
+    "front_end_connections{process}": "Open gRPC connections of a front-end process",
+    "front_end_cpu_seconds_total{process}": "CPU time of a front-end process",
+    "front_end_resident_memory_bytes{process}": "Resident memory of a front-end process",
+    "front_end_failures_total": "Front-end processes that crashed, hung or could not start",
 }
 LEADER: Final = {
     "step_failures": "Internal errors in the master's core; any value above 0 is a bug",

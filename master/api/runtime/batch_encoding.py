@@ -15,6 +15,10 @@ from master.core.state.encoded_events import Field
 
 # What precedes an event of each size: `events` is field 1 of both services' Events messages.
 ENTRY_HEADS: Final = Field(1)
+MAX_BATCH_ITEMS: Final = 5_000
+MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
+# Events up to this total size may bypass their link's empty queue.
+MAX_JOINED_BYTES: Final = 64 * 1024
 
 
 def entry(event: Message) -> bytes:

@@ -40,6 +40,15 @@ class FairQueue:
         self._short: deque[tuple[Callable[[], object], float]] = deque()
         # Other steps: (step, enqueue time, optional future for the result).
         self._waiting: deque[_Waiting] = deque()
+        # For input that waits outside this queue: the arrival time of the oldest, by its owner.
+        self.waiting_since: dict[object, float] = {}
+
+    def run(self, step: Callable[[], object]) -> None:
+        """Run a step now if the budget allows, or queue it."""
+        if self.can_run_now():
+            step()
+        else:
+            self.queue(step)
 
     def can_run_now(self) -> bool:
         """Return whether a step may run now without being queued."""
@@ -59,6 +68,8 @@ class FairQueue:
     def overloaded(self) -> bool:
         """Whether the master is overloaded: a step has been queued for longer than LATE_S."""
         late_s = self._loop.time() - LATE_S - self.burst_s
+        if any(since_s < late_s for since_s in self.waiting_since.values()):
+            return True
         return any(steps and steps[0][1] < late_s for steps in (self._waiting, self._short))
 
     def budget_spent(self) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol, TypeAlias, TypeVar
 
-from master.api.runtime.batch_encoding import ENTRY_HEADS
+from master.api.runtime.batch_encoding import ENTRY_HEADS, MAX_JOINED_BYTES
 from master.api.runtime.link import Link
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
@@ -18,8 +18,36 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.links")
 
-# Held events up to this total size may bypass the queue.
-_MAX_JOINED_BYTES: Final = 64 * 1024
+# The high bits of a link's number select its outlet, so routing an event needs no lookup by link.
+# They are 0 for the links in this process.
+_OUTLET_SHIFT: Final = 40
+_FIRST_REMOTE: Final = 1 << _OUTLET_SHIFT
+
+
+class Remote(Protocol):
+    """The owner of links whose streams and queues are in a front-end process."""
+
+    def flush(self) -> None:
+        """Send and clear the outlet's events, as soon as the leader lease is valid."""
+        ...
+
+    def close(self, link: int, reason: str) -> None:
+        """Close a link after the events that it has been given."""
+        ...
+
+    def end(self, error: MesosPyError, drain: bool) -> None:
+        """Close all links, as `Links.end` does."""
+        ...
+
+
+class Outlet:
+    """The unsent events for a front end: `events[i]` is for `links[i]`, and None closes it."""
+
+    def __init__(self, remote: Remote, base: int) -> None:
+        self.remote = remote
+        self.base = base
+        self.links: list[int] = []
+        self.events: list[bytes | None] = []
 
 
 class Sender(Protocol):
@@ -54,12 +82,14 @@ class Links:
     """The set of open links, implementing the core's Outbox. Use only from the loop thread."""
 
     def __init__(self, max_items: int, max_bytes: int) -> None:
-        self._max_items = max_items
-        self._max_bytes = max_bytes
+        self.max_items = max_items
+        self.max_bytes = max_bytes
         self._links: dict[int, Link] = {}
         # The links with their own encoding, whose events are never held.
         self._translated: dict[int, Link] = {}
         self._senders: dict[int, Sender] = {}
+        self._outlets: list[Outlet] = []
+        self._remote_count = 0
         self._numbers = itertools.count(1)
         # Framed events that wait for `release`, by link. None while events are not held.
         self._held: dict[int, list[bytes]] | None = None
@@ -77,7 +107,7 @@ class Links:
         self.on_newer_epoch: Callable[[int], None] = lambda epoch: None
 
     def __len__(self) -> int:
-        return len(self._links)
+        return len(self._links) + self._remote_count
 
     def open(self, peer: str, cut: Callable[[], object]) -> Link:
         """Create a link for a new stream; `cut` is called if its queue overflows."""
@@ -88,7 +118,7 @@ class Links:
         number = next(self._numbers)
 
         overflowed = _Overflow(self, number, peer, cut)
-        queue: Outbox[bytes] = Outbox(self._max_items, self._max_bytes, overflowed)
+        queue: Outbox[bytes] = Outbox(self.max_items, self.max_bytes, overflowed)
         link = self._links[number] = make(number, peer, queue)
         if type(link) is not Link:
             self._translated[number] = link
@@ -96,14 +126,14 @@ class Links:
         return link
 
     def get(self, number: int) -> Link | None:
-        """Return the open link with this number, if any."""
+        """Return the open link with this number, if it is in this process."""
         return self._links.get(number)
 
     def forget(self, link: Link) -> None:
         self._links.pop(link.number, None)
         self._translated.pop(link.number, None)
         self._senders.pop(link.number, None)
-        if not self._links:
+        if not len(self):
             self._empty.set()
 
     async def wait_closed(self) -> None:
@@ -122,6 +152,39 @@ class Links:
             self._queue(number, events)
         for link in self._links.values():
             link.queue.close(error.message, drain=drain)
+        for outlet in self._outlets:
+            outlet.remote.end(self.ended, drain)
+
+    # --- Links in front ends ---------------------------------------------------------------------
+
+    def add_outlet(self, remote: Remote) -> Outlet:
+        """Create the outlet for the links of one front end."""
+        outlet = Outlet(remote, (len(self._outlets) + 1) << _OUTLET_SHIFT)
+        self._outlets.append(outlet)
+        return outlet
+
+    def open_remote(self, outlet: Outlet) -> int:
+        """Return the number of a new link whose events go to `outlet`."""
+        self._remote_count += 1
+        self._empty.clear()
+        return outlet.base + next(self._numbers)
+
+    def forget_remote(self) -> None:
+        """Count the end of a link from `open_remote`."""
+        self._remote_count -= 1
+        if not len(self):
+            self._empty.set()
+
+    def put_remote(self, link: int, event: bytes | None) -> None:
+        """Append to the outlet of a link from `open_remote`."""
+        outlet = self._outlets[(link >> _OUTLET_SHIFT) - 1]
+        if not outlet.links:
+            if self._held is None:
+                asyncio.get_running_loop().call_soon(outlet.remote.flush)
+            else:
+                self.on_hold()
+        outlet.links.append(link)
+        outlet.events.append(event)
 
     # --- Batching --------------------------------------------------------------------------------
 
@@ -132,7 +195,9 @@ class Links:
     @property
     def has_held(self) -> bool:
         """Whether any event waits for `release`."""
-        return bool(self._held)
+        if self._held is None:
+            return False
+        return bool(self._held) or any(outlet.links for outlet in self._outlets)
 
     def release(self, *, hold: bool) -> None:
         """Send the held events, and hold later ones until the next call if `hold` is set.
@@ -140,10 +205,12 @@ class Links:
         Call only while the leader lease is valid.
         """
         held, self._held = self._held, {} if hold else None
+        for outlet in self._outlets:
+            outlet.remote.flush()
         for number, events in held.items() if held else ():
             joined, sender = b"".join(events), self._senders.get(number)
             try:
-                if len(joined) > _MAX_JOINED_BYTES or sender is None or not sender.try_send(joined):
+                if len(joined) > MAX_JOINED_BYTES or sender is None or not sender.try_send(joined):
                     self._queue(number, events)
             except Exception:
                 # This peer may have missed events. The others must still get theirs.
@@ -173,6 +240,9 @@ class Links:
             self._put(link, event)
 
     def _put(self, link: int, event: bytes) -> None:
+        if link >= _FIRST_REMOTE:
+            self.put_remote(link, event)
+            return
         framed, held = ENTRY_HEADS[len(event)] + event, self._held
         if held is None:
             if (to := self._links.get(link)) is not None:
@@ -188,8 +258,9 @@ class Links:
         self._put(link, event)
 
     def close(self, link: int, reason: str) -> None:
-        to = self._links.get(link)
-        if to is not None:
+        if link >= _FIRST_REMOTE:
+            self._outlets[(link >> _OUTLET_SHIFT) - 1].remote.close(link, reason)
+        elif (to := self._links.get(link)) is not None:
             log.info("link closed", link=link, peer=to.peer, reason=reason)
             if self._held:
                 self._queue(link, self._held.pop(link, []))

@@ -1,0 +1,23 @@
+"""The entry point of a front-end process, which only the master starts."""
+
+from __future__ import annotations
+
+import signal
+import sys
+
+
+def main() -> None:
+    """Run a front end. The arguments are the master's build and two inherited descriptors."""
+    # A service manager may signal every process, but the master needs its front ends to drain.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+
+    from master.api.frontend import channel, child
+
+    if sys.argv[1] != channel.BUILD:
+        sys.exit(channel.OTHER_BUILD_STATUS)
+    child.run(int(sys.argv[2]), int(sys.argv[3]))
+
+
+if __name__ == "__main__":
+    main()

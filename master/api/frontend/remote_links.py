@@ -1,0 +1,213 @@
+"""The scheduling process's side of the links that one front end serves in one leader term.
+
+Messages arrive and leave in flat lists. Handling a message touches no transport object of its link,
+because in a large cluster each such access is a cache miss.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from master.api.frontend import channel
+from master.api.frontend.channel import Channel
+from master.api.http2 import frames
+from master.api.http2.handlers import trailer_of
+from master.api.stream_handler import StreamHandler, Streams
+from mesos_py.errors import MesosPyError
+from mesos_py.security.caller import Caller
+from mesos_py.security.guard import Guard
+from mesos_py.telemetry import logs
+
+log = logs.get("master.links")
+
+# The clock and the lease are read again after this many calls or bytes.
+SLICE_CALLS: Final = 32
+SLICE_BYTES: Final = 16 * 1024
+
+
+@dataclass(slots=True)
+class Input:
+    """One round of input. The front end sends nothing for a link after listing it as closed."""
+
+    # The monotonic time at which the first input reached the front end.
+    since_s: float
+    # `messages[i]` came from `links[i]`. The agents' messages come first.
+    links: list[int]
+    messages: list[bytes]
+    from_agents: int
+    half_closed: list[int]
+    closed: list[int]
+    # The number of peers that were disconnected for reading too slowly.
+    overflows: int = 0
+    # Whether the links in `closed` ended because the front end did.
+    crashed: bool = False
+    # The number of messages that have been handled.
+    position: int = 0
+
+
+class RemoteLinks:
+    """The links of one front end and term. `child_links.ChildLinks` is the counterpart."""
+
+    def __init__(self, front_end: Channel, term: int, streams: Streams, guard: Guard) -> None:
+        self.streams = streams
+        self._front_end = front_end
+        self._guard = guard
+        self._shell = streams.agents.shell
+        self._links = streams.agents.links
+        self._outlet = self._links.add_outlet(self)
+        # By link: its handler, the peer's address, and the function that stops watching its login.
+        self._open: dict[int, tuple[StreamHandler, str, Callable[[], None]]] = {}
+        # Links that this process has closed. Their remaining input is ignored.
+        self._closing: set[int] = set()
+        self._inputs: deque[Input] = deque()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ended = False
+        self.on_end: Callable[[], None] = lambda: None
+        front_end.send(channel.BEGIN_TERM, term, self._links.max_items, self._links.max_bytes)
+
+    def open(self, stream: int, peer: str, caller: Caller, is_agent: bool) -> None:
+        """Accept an authenticated stream as a new link."""
+        link = self._links.open_remote(self._outlet)
+        handler = self.streams.agents if is_agent else self.streams.schedulers
+        self._open[link] = handler, peer, self._guard.track(caller, partial(self._revoked, link))
+        self._shell.core.link_opened(link, caller)
+        self._front_end.send(channel.BEGIN_LINK, stream, link, is_agent)
+
+    def front_end_lost(self) -> None:
+        """Disconnect all links, after the input that has already arrived."""
+        self.receive(Input(time.monotonic(), [], [], 0, [], list(self._open), crashed=True))
+
+    # --- Input -----------------------------------------------------------------------------------
+
+    def receive(self, batch: Input) -> None:
+        """Handle a round of input, over several loop iterations if necessary."""
+        self._links.overflows += batch.overflows
+        self._inputs.append(batch)
+        if len(self._inputs) == 1:
+            self._begin_input()
+            self._shell.fair_queue.run(self._run)
+
+    def _begin_input(self) -> None:
+        self._shell.fair_queue.waiting_since[self] = self._inputs[0].since_s
+        # Asking now lets the next round arrive while this one is handled.
+        self._front_end.send_now(channel.NEXT_INPUT)
+
+    def _run(self) -> None:
+        shell = self._shell
+        while self._inputs:
+            if not shell.lease.is_valid():
+                self._when_leading(partial(shell.fair_queue.queue, self._run))
+                return
+            batch = self._inputs[0]
+            if batch.position < len(batch.messages):
+                self._run_slice(batch)
+            elif batch.half_closed:
+                self._finish(batch.half_closed.pop(), frames.OK)
+            elif batch.closed:
+                self._disconnect(batch.closed.pop(), batch.crashed)
+            else:
+                self._inputs.popleft()
+                if not self._inputs:
+                    del shell.fair_queue.waiting_since[self]
+                    break
+                self._begin_input()
+            if shell.fair_queue.budget_spent():
+                shell.fair_queue.queue(self._run)
+                break
+        shell.rearm_soon()
+
+    def _run_slice(self, batch: Input) -> None:
+        links, messages, at = batch.links, batch.messages, batch.position
+        if at < batch.from_agents:
+            handler, end = self.streams.agents, batch.from_agents
+        else:
+            handler, end = self.streams.schedulers, len(messages)
+        parse, on_call, closing = handler.parse, handler.on_call, self._closing
+        now, count, size = self._shell.now(), 0, 0
+        while at < end and count < SLICE_CALLS and size < SLICE_BYTES:
+            link, message = links[at], messages[at]
+            at += 1
+            if closing and link in closing:
+                continue
+            size += len(message)
+            try:
+                # Slicing a repeated field is faster than iterating.
+                calls = parse(message).calls[:]
+            except Exception:
+                log.warning("stream broken", link=link, peer=self._open[link][1], kind=handler.name)
+                self._finish(link, frames.OK)
+                continue
+            count += len(calls) or 1
+            try:
+                for call in calls:
+                    on_call(link, call, now)
+            except Exception:
+                self._shell.report_failure(f"{handler.name} call")
+                self.close(link, "a call failed; see the master's log")
+        batch.position = at
+
+    def _when_leading(self, step: Callable[[], None]) -> None:
+        task = asyncio.create_task(self._wait_for_lease(step))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _wait_for_lease(self, step: Callable[[], None]) -> None:
+        if await self._shell.lease.wait():
+            step()
+
+    def _revoked(self, link: int, error: MesosPyError) -> None:
+        self._finish(link, trailer_of(error))
+
+    def _finish(self, link: int, trailer: bytes) -> None:
+        if link in self._open:
+            self._closing.add(link)
+            self._front_end.send(channel.FINISH_LINK, link, trailer)
+
+    def _disconnect(self, link: int, crashed: bool) -> None:
+        if link not in self._open:
+            return
+        handler, _, untrack = self._open.pop(link)
+        untrack()
+        self._closing.discard(link)
+        self._links.forget_remote()
+        handler.report_end(link, self._shell.rearm_soon)
+
+    # --- Output, for `Links` ---------------------------------------------------------------------
+
+    def flush(self) -> None:
+        outlet = self._outlet
+        if not outlet.links:
+            return
+        if not (self._ended or self._shell.lease.is_valid()):
+            self._when_leading(self.flush)
+            return
+        if not self._ended:
+            tail, interval_s = self.streams.agents.tail, self._shell.fair_queue.burst_s
+            self._front_end.send_now(channel.OUTPUT, outlet.links, outlet.events, tail, interval_s)
+        outlet.links.clear()
+        outlet.events.clear()
+
+    def close(self, link: int, reason: str) -> None:
+        if link in self._open and link not in self._closing:
+            log.info("link closed", link=link, peer=self._open[link][1], reason=reason)
+            self._closing.add(link)
+            self._links.put_remote(link, None)
+
+    def end(self, error: MesosPyError, drain: bool) -> None:
+        if self._ended:
+            return
+        self._ended = not drain
+        self.flush()
+        self._front_end.send_now(channel.END_TERM, trailer_of(error), drain)
+        if not drain:
+            self._inputs.clear()
+            self._shell.fair_queue.waiting_since.pop(self, None)
+            for link in list(self._open):
+                self._disconnect(link, False)
+            self.on_end()
