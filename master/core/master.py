@@ -113,6 +113,11 @@ class Master:
         """Introduce the peer of a new stream, before its first call."""
         self.cluster.callers[link] = caller
 
+    def link_interrupted(self, link: int) -> None:
+        """Note that a stream's coming disconnect is this master's fault, not the peer's."""
+        if (framework_id := self.cluster.framework_of_link.get(link)) is not None:
+            self.cluster.frameworks[framework_id].interrupted = True
+
     def connections_waiting(self, now: Now) -> None:
         """Note a backlog of new connections, which may include the peers that seem absent."""
         self.cluster.recovery.arrival_s = now.monotonic_s

@@ -176,6 +176,8 @@ class RemoteLinks:
         untrack()
         self._closing.discard(link)
         self._links.forget_remote()
+        if crashed:
+            self._shell.core.link_interrupted(link)
         handler.report_end(link, self._shell.rearm_soon)
 
     # --- Output, for `Links` ---------------------------------------------------------------------

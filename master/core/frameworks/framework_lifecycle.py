@@ -208,7 +208,7 @@ def _admit(
     else:
         _displace(c, framework, now)
         framework.reregistered = now
-        framework.recovered = False
+        framework.recovered = framework.interrupted = False
     framework.link = link
     if (asked := call.subscribe.framework_info.user) != info.user:
         c.drop("framework-user-kept", framework=framework_id, user=info.user, ignored=asked)
@@ -434,7 +434,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     c.publish_framework(framework, now)
     if promote(c, framework_id, now):
         return
-    timeout = framework.info.failover_timeout
+    timeout = failover_s(c, framework)
     if timeout <= 0:
         remove(c, framework, "disconnected, with no failover timeout", now)
     else:
@@ -444,10 +444,12 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
 def failover_s(c: Cluster, framework: Framework) -> float:
     """Return how long the framework's scheduler may stay disconnected.
 
-    A recovered framework must first find the new leader, so it gets at least the agent timeout.
+    A framework that lost its stream to a failure of a master gets at least the agent timeout.
     """
     timeout_s = framework.info.failover_timeout
-    return max(timeout_s, c.options.agent_timeout_s) if framework.recovered else timeout_s
+    if framework.recovered or framework.interrupted:
+        return max(timeout_s, c.options.agent_timeout_s)
+    return timeout_s
 
 
 def failover_expired(c: Cluster, framework_id: str, now: Now) -> None:

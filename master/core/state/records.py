@@ -399,6 +399,8 @@ class Framework:
     stream_attempt: StreamAttempt = NO_ATTEMPT
     # Known only from what agents reported; it has not subscribed to this master.
     recovered: bool = False
+    # Its last stream ended through a fault of this master, such as a crashed front end.
+    interrupted: bool = False
     # The ID predates this term, so the framework may have tasks on agents that have not
     # re-registered. Kills of such tasks wait in `early_kills`.
     predates_term: bool = False
