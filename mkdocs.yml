@@ -175,6 +175,7 @@ nav:
           - internals/decisions/0014-console.md
           - internals/decisions/0015-jobs.md
           - internals/decisions/0016-images.md
+          - internals/decisions/0017-front-ends.md
   - Benchmarks:
       - benchmarks/index.md
       - benchmarks/published.md
