@@ -119,8 +119,11 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
 )
 @click.option(
     "--only",
-    type=click.Choice(["throughput", "overhead", "locality", "logistic", "tasks", "shuffle"]),
-    help="Run only this part. The first three belong to mapreduce, the others to rdd.",
+    type=click.Choice(
+        ["throughput", "overhead", "locality", "logistic", "tasks", "shuffle", "cold"]
+    ),
+    help="Run only this part. The first three belong to mapreduce, the next three to rdd, "
+    "and cold to failover.",
 )
 @click.option(
     "--pyspark",
@@ -177,6 +180,7 @@ def main(
         raise click.UsageError("--source applies only to the gpu_packing benchmark")
     if tls and not (names and {"scale", "failover"}.issuperset(names)):
         raise click.UsageError("--tls applies only to the scale and failover benchmarks")
+    _check_part(names, only)
     # Unwind on SIGTERM so that child processes are stopped too.
     signal.signal(signal.SIGTERM, _on_sigterm)
     console = Console()
@@ -185,7 +189,7 @@ def main(
         module = importlib.import_module(BENCHES[name])
         run = cast("Callable[..., Result]", module.run)
         extra = {
-            "failover": (peer, tls, counts, runs),
+            "failover": (peer, tls, counts, runs, masters, only == "cold"),
             "commands": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
@@ -238,6 +242,13 @@ def _check_options(names: tuple[str, ...], **options: object) -> None:
         if value is not None and names and set(readers[option]).isdisjoint(names):
             wanted = " or ".join(readers[option])
             raise click.UsageError(f"--{option} requires the {wanted} benchmark")
+
+
+def _check_part(names: tuple[str, ...], only: str | None) -> None:
+    if only == "cold" and names != ("failover",):
+        raise click.UsageError("--only cold applies only to the failover benchmark")
+    if only not in (None, "cold") and names == ("failover",):
+        raise click.UsageError(f"--only {only} is not a part of the failover benchmark")
 
 
 def _on_sigterm(*_: object) -> None:

@@ -19,6 +19,8 @@ from typing import Any, Final, TypeVar
 
 import psutil
 
+from bench.report import step
+
 ROOT: Final = Path(__file__).parents[1]
 LOOPBACK: Final = "127.0.0.1"
 READY_TIMEOUT_S: Final = 120.0
@@ -141,6 +143,7 @@ class Processes:
             time.sleep(POLL_S)
         return path.read_text().strip()
 
+    @step
     def run(self, name: str, argv: Sequence[str], timeout_s: float) -> Any:
         """Run a process to completion and return the JSON that it wrote to `--out`."""
         out = self.directory / f"{name}.json"

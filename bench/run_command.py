@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.stats import Spread
 
 MAX_MEMORY_MB: Final = 200
@@ -49,6 +49,7 @@ class Round:
     large: Sample
 
 
+@step
 def measure(master: str, tasks: int, cpus: float) -> Sample:
     """Run `echo hi` as `tasks` instances and verify that each line arrives once."""
     argv = [sys.executable, "-m", "mesos_py.cli", "run", "--master", master, "--timeout", "15m"]

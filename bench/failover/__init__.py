@@ -12,8 +12,8 @@ from bench.failover import apache_mesos, election
 from bench.failover.rounds import BaselinePair, MasterPair, Servers, measure
 from bench.failover.workload import Load
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row
-from bench.stats import Spread, margin
+from bench.report import Result, Row, step
+from bench.stats import Spread, mean_text
 
 SIZES: Final = (200, 1_000, 4_000)
 TLS_SIZES: Final = (4_000, 10_000)
@@ -74,6 +74,7 @@ def run(
     return _result(measured, rows, details)
 
 
+@step
 def _measure(label: str, servers: Servers, load: Load, command: Path | None = None) -> Rounds:
     with processes() as running:
         if command is not None:
@@ -146,7 +147,7 @@ def _times(by_size: dict[int, float]) -> str:
 
 
 def _row(what: str, values: list[float], unit: str = "s", floor: bool = False) -> Row:
-    note = f"mean {sum(values) / len(values):.2f} ± {margin(values):.2f}"
+    note = f"mean {mean_text(values, 2)}"
     return Row(what, Spread.of(values), unit, floor, note, 2)
 
 

@@ -17,10 +17,10 @@ from typing import Any, Final
 
 from bench.kit.security import Target, secure_master
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, step
 from bench.scale.apache_mesos import mesos_master
 from bench.scale.workload import PROBE_ROLE, Load
-from bench.stats import Spread, margin, percentile
+from bench.stats import Spread, mean_text, percentile
 from master.flags import MasterFlags
 
 SIZES: Final = (1_000, 5_000, 10_000, 25_000, 50_000)
@@ -107,6 +107,7 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
     )
 
 
+@step
 def measure(
     load: Load, front: str = MasterFlags.front, program: Path | None = None
 ) -> dict[str, Any]:
@@ -125,6 +126,7 @@ def measure(
         return _run_load(running, load, Target(address, process.pid))
 
 
+@step
 def _measure_mesos(program: Path, load: Load) -> dict[str, Any]:
     with mesos_master(program) as master, processes() as running:
         return _run_load(running, load, master, "--mesos")
@@ -158,10 +160,9 @@ def _rows(label: str, load: Load, results: dict[str, Any]) -> list[Row]:
     delays = _delays(load, results)
     steady, registration, alone = results["steady"], results["registration"], results["alone"]
     seconds = steady["seconds"]
-    mean = sum(delays) / len(delays)
     messages = steady["to_master"] + steady["from_master"]
     busy = steady["running"] / (load.agents * load.slots)
-    spread = f"mean {mean:.3f} ± {margin(delays):.3f}, 95th {percentile(delays, 95):.3f}"
+    spread = f"mean {mean_text(delays, 3)}, 95th {percentile(delays, 95):.3f}"
     return [
         _row(f"{label}: delay of a new framework's task", delays, "s", 3, note=spread),
         _row(

@@ -12,6 +12,7 @@ import pytest
 
 from bench import failover, scale
 from bench.cli import BENCHES
+from bench.flow import versions
 from tests.kit import zookeeper
 from tests.kit.local import LIMIT_S
 
@@ -20,6 +21,7 @@ APART = (
     "dask",
     "flow",
     "flow_figures",
+    "flow_latency",
     "http",
     "image_rebuild",
     "images",
@@ -78,6 +80,12 @@ def test_each_core_benchmark_runs_and_saves_its_result(tmp_path, name):
 @pytest.mark.extended
 def test_each_framework_benchmark_runs_and_saves_its_result(tmp_path, name):
     run_and_check(tmp_path, [name])
+
+
+@pytest.mark.extended
+def test_flow_latency_benchmark_compares_another_installation():
+    result = versions.run(True, programs=[Path(sys.executable).with_name("mesos-py")])
+    assert [row.floor for row in result.rows] == [False, True]
 
 
 @pytest.mark.extended
