@@ -23,6 +23,7 @@ from agent.fetcher import archives, sources
 from agent.fetcher.archives import CHUNK_BYTES, BadArchive, write_all
 from agent.fetcher.job import FORMAT, Item, Job, Message
 from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
+from mesos_py.model.task_output import reuse_response_buffers
 
 # Minimum interval between progress messages.
 _PROGRESS_INTERVAL_S: Final = 0.5
@@ -61,6 +62,7 @@ class _Reporter:
 def main() -> None:
     """Read one job from stdin, run it and report progress on stdout."""
     os.umask(0o022)
+    reuse_response_buffers()
     # A core dump could contain credentials.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     line = sys.stdin.buffer.readline()

@@ -12,6 +12,7 @@ from typing import IO, Final, TypeAlias
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, UnsupportedProtocol
 from mesos_py.model.task_input import MAX_CHUNK_BYTES, UPLOAD_PREFIX
+from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.operator import OperatorClient
 from mesos_py.scheduler.aio import default_user
 from mesos_py.security.identity import Identity
@@ -109,6 +110,7 @@ class Upload:
         if self._keeper is not None:
             return
         report = progress or _ignore
+        reuse_response_buffers()
         with contextlib.ExitStack() as stack:
             stack.callback(self._release)
             archive = self._pack(stack, report)
