@@ -28,7 +28,8 @@ MODULES: Final = frozenset(
     for package, names in {
         "master.allocator": "cycle holds roles sorter",
         "master.api": "stream_handler",
-        "master.api.http2": "connection flusher handlers stream",
+        "master.api.frontend": "channel child_links remote_links sockets",
+        "master.api.http2": "connection flusher handlers stream tls",
         "master.api.runtime": "batch_encoding fair_queue leader_lease links shell",
         "master.core": "master scheduler_calls",
         "master.core.agents": "liveness",

@@ -5,6 +5,8 @@ from __future__ import annotations
 import signal
 import sys
 
+from master.compiled import loader
+
 
 def main() -> None:
     """Run a front end. The arguments are the master's build and two inherited descriptors."""
@@ -12,6 +14,7 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 
+    loader.activate()
     from master.api.frontend import channel, child
 
     if sys.argv[1] != channel.BUILD:

@@ -119,9 +119,9 @@ class ChildLinks:
                     link.send(by_link.pop(number, []))
                     link.drain(frames.OK)
             elif number in by_link:
-                by_link[number].append(ENTRY_HEADS[len(event)] + event)
+                by_link[number].append(ENTRY_HEADS.of(event))
             else:
-                by_link[number] = [ENTRY_HEADS[len(event)] + event]
+                by_link[number] = [ENTRY_HEADS.of(event)]
         for number, framed in by_link.items():
             if (link := self.links.get(number)) is not None:
                 link.send(framed)

@@ -243,7 +243,7 @@ class Links:
         if link >= _FIRST_REMOTE:
             self.put_remote(link, event)
             return
-        framed, held = ENTRY_HEADS[len(event)] + event, self._held
+        framed, held = ENTRY_HEADS.of(event), self._held
         if held is None:
             if (to := self._links.get(link)) is not None:
                 to.queue.put(framed, len(framed))
