@@ -16,6 +16,7 @@ from rich.console import Console
 from bench import plot
 from bench.processes import ROOT, BenchFailed
 from bench.report import Result, machine, save, show, tracking
+from master.compiled import build, manifest
 
 # Benchmark name -> module. Each module defines `run(quick)`, and may define `draw(result,
 # directory)` for additional plots.
@@ -114,8 +115,8 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
 @click.option(
     "--runs",
     type=click.IntRange(1),
-    help="Number of runs per variant (mapreduce, rdd, failover, pausing, advance_reservation, "
-    "gpu_packing).",
+    help="Number of runs per variant (scale, mapreduce, rdd, failover, pausing, "
+    "advance_reservation, gpu_packing).",
 )
 @click.option(
     "--only",
@@ -184,6 +185,8 @@ def main(
     # Unwind on SIGTERM so that child processes are stopped too.
     signal.signal(signal.SIGTERM, _on_sigterm)
     console = Console()
+    if not quick:
+        _compile_master()
     counts = () if sizes is None else tuple(map(int, sizes.split(",")))
     for name in names or BENCHES:
         module = importlib.import_module(BENCHES[name])
@@ -204,7 +207,7 @@ def main(
         if name == "scale":
             from bench.scale import SIZES, Options
 
-            args = (quick, Options(counts or SIZES, front, peer, tls, masters, probes))
+            args = (quick, Options(counts or SIZES, front, peer, tls, masters, probes, runs or 1))
         elif name == "mapreduce":
             from bench import mapreduce
 
@@ -233,6 +236,12 @@ def main(
         if hasattr(module, "draw"):
             module.draw(result, results)
         console.print(f"{path} and .png", style="dim", highlight=False)
+
+
+def _compile_master() -> None:
+    """Give this checkout the master that an installation on this host would have."""
+    if manifest.setting() is not False and (problem := build.ensure_built()):
+        click.echo(f"warning: measuring the pure Python master; {problem}", err=True)
 
 
 def _check_options(names: tuple[str, ...], **options: object) -> None:

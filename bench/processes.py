@@ -54,6 +54,24 @@ def tree_cpu_seconds(pid: int) -> float:
     return used
 
 
+def tree_memory_bytes(pid: int) -> int:
+    """Return the resident memory of a process and its descendants."""
+    return sum(memory for _, memory in usage_by_program(pid).values())
+
+
+def usage_by_program(pid: int) -> dict[str, tuple[float, int]]:
+    """Return CPU seconds and resident bytes: the process's as "main", its children's by module."""
+    root, found = psutil.Process(pid), dict[str, tuple[float, int]]()
+    for process in (root, *root.children(recursive=True)):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            argv = process.cmdline()
+            module = argv[argv.index("-m") + 1] if "-m" in argv[:-1] else process.name()
+            name = "main" if process is root else module
+            cpu_s, memory = found.get(name, (0.0, 0))
+            found[name] = cpu_s + cpu_seconds([process.pid]), memory + process.memory_info().rss
+    return found
+
+
 def exit_with_parent() -> None:
     """Request SIGTERM when the parent dies; use as `preexec_fn` in a single-threaded parent."""
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)

@@ -21,7 +21,8 @@ from bench.stats import Spread
 
 MAX_EXTRA_MB: Final = 150
 MAX_RATIO: Final = 1.5
-_SAMPLE_S: Final = 0.05
+# A sample reads all of /proc, which takes CPU from the upload and not from the local copies.
+_SAMPLE_S: Final = 0.5
 
 
 def run(quick: bool) -> Result:
@@ -70,7 +71,8 @@ def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
     kinds[client.pid] = "client"
     while client.poll() is None:
         peaks |= _memory_mb("VmHWM")
-        time.sleep(_SAMPLE_S)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            client.wait(_SAMPLE_S)
     found = {"run": time.perf_counter() - began_s, "floor": _copy_locally(path, agents)}
     log = (running.directory / "client.log").read_text()
     if len(set(re.findall(rf"(\S+) {hashlib.sha256(data).hexdigest()}", log))) != agents:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.failover.rounds import Servers
-from bench.processes import LOOPBACK, BenchFailed, Processes, cpu_seconds
+from bench.processes import LOOPBACK, BenchFailed, Processes, tree_cpu_seconds
 from mesos_py.base.address import parse_address
 from tests.kit.zookeeper import NEEDS, Ensemble
 
@@ -43,7 +43,9 @@ class ZooKeeperMasters(Servers):
     def kill(self, leader: str) -> float:
         port = parse_address(leader, "leader").port
         killed = self._masters.pop(port)
-        self._used_s = {port: cpu_seconds([process.pid]) for port, process in self._masters.items()}
+        self._used_s = {
+            port: tree_cpu_seconds(process.pid) for port, process in self._masters.items()
+        }
         killed_s = time.monotonic()
         self._running.kill(killed)
         return killed_s
@@ -62,7 +64,7 @@ class ZooKeeperMasters(Servers):
             raise BenchFailed(
                 f"new leader {leader} was not running when the previous leader was killed"
             )
-        return cpu_seconds([self._masters[port].pid]) - self._used_s[port]
+        return tree_cpu_seconds(self._masters[port].pid) - self._used_s[port]
 
     def restore(self) -> None:
         name = f"master-{next(self._numbers)}"

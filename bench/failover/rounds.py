@@ -18,7 +18,7 @@ from bench.failover.shards import Shards
 from bench.failover.workload import Load
 from bench.kit.http2 import allow_connections
 from bench.kit.security import issue_peers, secure_flags
-from bench.processes import LOOPBACK, Processes, cpu_seconds
+from bench.processes import LOOPBACK, Processes, tree_cpu_seconds, tree_memory_bytes
 from mesos_py.base.atomic_files import write_atomically
 
 PACKAGE: Final = "bench.failover"
@@ -80,7 +80,7 @@ class MasterPair(Servers):
     def kill(self, leader: str) -> float:
         killed = self._processes[self._leader_index]
         self._leader_index = 1 - self._leader_index
-        self._cpu_at_kill_s = cpu_seconds([self._processes[self._leader_index].pid])
+        self._cpu_at_kill_s = tree_cpu_seconds(self._processes[self._leader_index].pid)
         killed_s = time.monotonic()
         self._running.kill(killed)
         self._announce_leader()
@@ -90,7 +90,7 @@ class MasterPair(Servers):
         return self._processes[self._ports.index(address.rpartition(":")[2])].pid
 
     def leader_cpu_s(self, leader: str) -> float:
-        return cpu_seconds([self._processes[self._leader_index].pid]) - self._cpu_at_kill_s
+        return tree_cpu_seconds(self._processes[self._leader_index].pid) - self._cpu_at_kill_s
 
     def restore(self) -> None:
         index = 1 - self._leader_index
@@ -146,7 +146,7 @@ def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, 
         time.sleep(load.rest_s)
         standby = psutil.Process(servers.pid_of(before["successor"]))
         results = {
-            "standby_bytes": standby.memory_info().rss,
+            "standby_bytes": tree_memory_bytes(standby.pid),
             "load_average": psutil.getloadavg()[0],
         }
         killed = {"killed_s": servers.kill(before["leader"])}

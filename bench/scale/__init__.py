@@ -1,12 +1,13 @@
 """Benchmark of a new framework's scheduling delay and the master's load on a full cluster.
 
-These targets are not part of the verdict: 30% less CPU per task than release 0.2.0 and at most
-800 MB with 50,000 agents, and a twentieth of the delay and a twelfth of the CPU per task of Apache
-Mesos with 10,000.
+These targets are not part of the verdict. With 50,000 agents, the scheduling process uses at most
+55% of release 0.3.0's CPU per task, and all processes together 85%. With 10,000, Apache Mesos uses
+8 times as much as all processes.
 """
 
 from __future__ import annotations
 
+import itertools
 import json
 import sys
 from collections.abc import Callable, Sequence
@@ -26,6 +27,11 @@ from master.flags import MasterFlags
 SIZES: Final = (1_000, 5_000, 10_000, 25_000, 50_000)
 TARGET_S: Final = 1.0
 TARGET_BUSY: Final = 0.97
+_PROGRAMS: Final = {
+    "main": "scheduling process",
+    "master.api.frontend": "front ends",
+    "master.history.bulk_writer": "history process",
+}
 QUICK: Final = Load(
     agents=200,
     frameworks=8,
@@ -51,6 +57,7 @@ class Options:
     # The `mesos-py` commands of other installations to compare.
     masters: Sequence[Path] = ()
     probes: int | None = None
+    runs: int = 1
 
 
 def run(quick: bool, overrides: Options | None = None) -> Result:
@@ -71,23 +78,25 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
     rows: list[Row] = []
     failures: list[str] = []
     details: dict[str, Any] = {}
-    delays: list[float] = []
-    for load in loads:
-        results = measure(load, options.front)
-        delays = _delays(load, results)
-        rows += _rows(f"{load.agents} agents", load, results)
-        details[str(load.agents)] = results
+    largest: list[dict[str, Any]] = []
+    for load, number in itertools.product(loads, range(1, options.runs + 1)):
+        suffix = f", run {number}" if options.runs > 1 else ""
+        results = details[f"{load.agents}{suffix}"] = measure(load, options.front)
+        rows += _rows(f"{load.agents} agents{suffix}", load, results)
+        if load is loads[-1]:
+            largest.append(results)
         for name, measure_other in others.items():
-            label = f"{load.agents} agents, {name}"
+            label = f"{load.agents} agents{suffix}, {name}"
             try:
                 theirs = details[label] = measure_other(load)
             except BenchFailed as error:
                 failures.append(f"{label}: {error}")
             else:
                 rows += _rows(label, load, theirs) + _ratios(load, theirs, results)
+    # The worst run decides.
     load = loads[-1]
-    p95_s = percentile(delays, 95)
-    busy = details[str(load.agents)]["steady"]["running"] / (load.agents * load.slots)
+    p95_s = max(percentile(_delays(load, each), 95) for each in largest)
+    busy = min(each["steady"]["running"] for each in largest) / (load.agents * load.slots)
     return Result(
         name="scale_tls" if options.tls else "scale",
         title=f"scale: full clusters, {load.frameworks} frameworks, tasks of {load.task_s:g} s; "
@@ -152,8 +161,24 @@ def _delays(load: Load, results: dict[str, Any]) -> list[float]:
     return [probe["finished"] - load.probe_s for probe in results["steady"]["probes"]]
 
 
-def _task_cpu_s(results: dict[str, Any]) -> float:
-    return float(results["steady"]["cpu_s"] / max(1, results["steady"]["launched"]))
+def _task_cpu_s(results: dict[str, Any], program: str | None = None) -> float:
+    """Return the CPU per task of one of the master's programs, or of all."""
+    steady = results["steady"]
+    usage = steady if program is None else steady["programs"][program]
+    return float(usage["cpu_s"] / max(1, steady["launched"]))
+
+
+def _program_rows(results: dict[str, Any]) -> list[Row]:
+    return [
+        _row(
+            f"    {_PROGRAMS.get(name, name)}",
+            [1e6 * _task_cpu_s(results, name)],
+            "µs",
+            0,
+            note=f"{usage['memory_bytes'] / 2**20:.0f} MB",
+        )
+        for name, usage in results["steady"]["programs"].items()
+    ]
 
 
 def _rows(label: str, load: Load, results: dict[str, Any]) -> list[Row]:
@@ -182,6 +207,7 @@ def _rows(label: str, load: Load, results: dict[str, Any]) -> list[Row]:
             note=f"load average {results['load_average']:.1f} before",
         ),
         _row("  CPU per task", [1e6 * _task_cpu_s(results)], "µs", 0),
+        *_program_rows(results),
         _row("  load generator CPU", [100 * steady["generator_cpu_s"] / seconds], "%", 0),
         _row("  master memory", [steady["memory_bytes"] / 2**20], "MB", 0),
         *_cycle_rows(results),
@@ -207,7 +233,9 @@ def _cycle_rows(results: dict[str, Any]) -> list[Row]:
 def _ratios(load: Load, theirs: dict[str, Any], ours: dict[str, Any]) -> list[Row]:
     delay = percentile(_delays(load, theirs), 50) / percentile(_delays(load, ours), 50)
     cpu = _task_cpu_s(theirs) / _task_cpu_s(ours)
+    main = _task_cpu_s(theirs, "main") / _task_cpu_s(ours, "main")
     return [
         _row("  median delay, relative to this checkout", [delay], "x"),
         _row("  CPU per task, relative to this checkout", [cpu], "x"),
+        _row("    scheduling process only", [main], "x"),
     ]

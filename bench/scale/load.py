@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import gc
 import json
+import math
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,7 +20,13 @@ import psutil
 from bench.kit.http2 import Connection, allow_connections, connect, tls_context
 from bench.kit.peers import World
 from bench.kit.security import Target
-from bench.processes import BenchFailed, cpu_seconds, tree_cpu_seconds
+from bench.processes import (
+    BenchFailed,
+    cpu_seconds,
+    tree_cpu_seconds,
+    tree_memory_bytes,
+    usage_by_program,
+)
 from bench.scale.mesos_links import AgentLink, SchedulerLink
 from bench.scale.workload import (
     PROBE_ROLE,
@@ -38,6 +46,7 @@ from mesos_py.v1 import operator_pb2_grpc
 POLL_S: Final = 0.05
 # Number of agent connections that are being opened at a time.
 CONNECTING: Final = 16
+FIRST_AGENTS: Final = 1000
 # Fraction of slots that should be busy before probing starts.
 FULL: Final = 0.97
 
@@ -114,13 +123,22 @@ class LoadGenerator:
         load, world, wheel = self._load, self._world, TimerWheel()
         firsts = iter(range(0, load.agents, load.together))
 
-        async def connect_agents() -> None:
-            for first in firsts:
+        async def connect_agents(groups: Iterator[int]) -> None:
+            for first in groups:
                 connection = await self._connect(agents=True)
                 for number in range(first, min(first + load.together, load.agents)):
                     SleepAgent(world, number, load.slots, wheel).register(connection)
 
-        await asyncio.gather(*(connect_agents() for _ in range(CONNECTING)))
+        # A master counts real agents as it accepts their connections, and starts its front ends
+        # after FIRST_AGENTS. Agents that share a connection count only once they have registered.
+        if load.together > 1 and load.agents > FIRST_AGENTS:
+            await connect_agents(islice(firsts, math.ceil(FIRST_AGENTS / load.together)))
+            await self._until(
+                "the first agents to register",
+                lambda: world.registered >= FIRST_AGENTS,
+                load.register_within_s,
+            )
+        await asyncio.gather(*(connect_agents(firsts) for _ in range(CONNECTING)))
         await self._until(
             "all agents to register",
             lambda: world.registered == load.agents,
@@ -171,6 +189,7 @@ class LoadGenerator:
             cpu_seconds([self._own_pid]),
             time.monotonic(),
         )
+        used = usage_by_program(self._pid)
         results: dict[str, Any] = await part()
         seconds = time.monotonic() - start_s
         into, out = self._messages()
@@ -184,7 +203,11 @@ class LoadGenerator:
             "entries": {k: v - before[0].get(k, 0) for k, v in world.entries.items()},
             "launched": world.launched - before[2],
             "finished": world.finished - before[3],
-            "memory_bytes": psutil.Process(self._pid).memory_info().rss,
+            "memory_bytes": tree_memory_bytes(self._pid),
+            "programs": {
+                name: {"cpu_s": total_s - used.get(name, (0.0, 0))[0], "memory_bytes": memory}
+                for name, (total_s, memory) in usage_by_program(self._pid).items()
+            },
         }
 
     def _messages(self) -> tuple[int, int]:

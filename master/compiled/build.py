@@ -27,7 +27,7 @@ from setuptools import setup
 
 extensions = mypycify(sys.argv[1:], opt_level="1", debug_level="0", group_name={manifest.GROUP!r})
 for each in extensions:
-    # Calls between the modules then bypass the dynamic linker. A new compiler's warnings are harmless.
+    # Hidden symbols bypass the dynamic linker. A new compiler's warnings must not stop the build.
     each.extra_compile_args = [*each.extra_compile_args, "-fvisibility=hidden", "-Wno-error"]
 setup(ext_modules=extensions, packages=[], script_args="-q build_ext -j 2 -b out".split())
 """
@@ -74,10 +74,8 @@ def _install(scratch: Path) -> None:
     manifest.STAMP.write_text(manifest.fingerprint(scratch))
 
 
-def main() -> str | None:
+def ensure_built() -> str | None:
     """Build unless the last build is current. Return an error message on failure."""
-    if sys.argv[1:]:
-        return f"unexpected argument {sys.argv[1]!r}; this command takes none"
     if not manifest.problem():
         return None
     if missing := missing_tool() or _missing_library():
@@ -95,4 +93,4 @@ def main() -> str | None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(f"unexpected argument {sys.argv[1]!r}" if sys.argv[1:] else ensure_built())

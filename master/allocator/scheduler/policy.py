@@ -322,8 +322,7 @@ def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:
 class Guarantees:
     """The frameworks' least shares, kept while only tasks come and go.
 
-    The master asks for them every second, and dividing among 200 frameworks takes as long as
-    launching 100 tasks.
+    The master asks for them every second, and a division visits every framework.
     """
 
     def __init__(self, options: AllocatorOptions, roster: Roster) -> None:

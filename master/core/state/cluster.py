@@ -213,7 +213,7 @@ class Cluster:
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
-        # Incrementing a `Counter` takes three times as long.
+        # A `Counter` is slower to increment. Read with `get`, or the name becomes a metric.
         self.counters: defaultdict[str, int] = defaultdict(int)
         # The total length of the pauses that have ended in this term.
         self.paused_seconds = 0.0

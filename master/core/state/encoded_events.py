@@ -37,16 +37,16 @@ class Field:
 
     def __init__(self, number: int) -> None:
         self._tag = _varint(number << 3 | 2)
-        self._heads = [self._tag + _varint(size) for size in range(_MAX_SHORT_BYTES)]
+        self._heads = [self.head(size) for size in range(_MAX_SHORT_BYTES)]
 
-    def __getitem__(self, size: int) -> bytes:
+    def head(self, size: int) -> bytes:
         """Return the tag and length that precede a value of this size."""
-        return self._heads[size] if size < _MAX_SHORT_BYTES else self._tag + _varint(size)
+        return self._tag + _varint(size)
 
     def of(self, data: bytes) -> bytes:
         """Encode the field with the value `data`."""
         size = len(data)
-        return (self._heads[size] if size < _MAX_SHORT_BYTES else self[size]) + data
+        return (self._heads[size] if size < _MAX_SHORT_BYTES else self.head(size)) + data
 
 
 class IdField:
@@ -54,9 +54,8 @@ class IdField:
 
     def __init__(self, number: int) -> None:
         self._field = field = Field(number)
-        self._heads = [
-            field[len(_ID_VALUE[size]) + size] + _ID_VALUE[size] for size in range(_MAX_SHORT_BYTES)
-        ]
+        inner = map(_ID_VALUE.head, range(_MAX_SHORT_BYTES))
+        self._heads = [field.head(len(head) + size) + head for size, head in enumerate(inner)]
 
     def of(self, text: str) -> bytes:
         """Encode the field with the ID `text`."""
