@@ -37,7 +37,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 
-POLLS_PER_BATCH: Final = 3
+POLLS_PER_BATCH: Final = 2
 # After this many missed heartbeats, the front end stops answering peers, as its master has.
 MASTER_SILENT_BEATS: Final = 3
 
