@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -88,10 +88,13 @@ test-training: setup ## run the PyTorch and Ray examples; installs both into .ca
 test-slurm: setup-for-slurm ## test Slurm's commands with real clients and against Debian's Slurm; needs root
 	@tests/slurm/run.sh $(PYTEST_ARGS)
 
-compiled: setup ## compile this checkout's master with mypyc; needs a C compiler
+compile: setup ## compile this checkout's master with mypyc; needs a C compiler
 	@$(BIN)/python -m master.compiled.build
 
-test-compiled: compiled ## run the master's property tests on the compiled modules
+compiled: setup ## build a wheel with the compiled master into dist/
+	@MESOS_PY_COMPILED=1 $(BIN)/python -m pip wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
+
+test-compiled: compile ## run the master's property tests on the compiled modules
 	@MESOS_PY_COMPILED=1 HYPOTHESIS_PROFILE=ci $(BIN)/python -m pytest -q -p tests.kit.compiled \
 	    -m 'not extended' tests/property/master $(PYTEST_ARGS)
 

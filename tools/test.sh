@@ -169,7 +169,7 @@ run_test_system() {
     start make_step docs-check
     start step versions tools/check_versions.sh --quick
     start suite unit -o tmp_path_retention_policy=failed tests/{unit,property,compat}
-    make_step compiled
+    make_step compile
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     remove_passed process &
     process_suite heavy 1 "$HEAVY_TESTS"
@@ -188,7 +188,7 @@ run_test_all() {
     start make_step docs-check
     start step versions tools/check_versions.sh
     start_parts property "$cores" tests/property
-    make_step compiled
+    make_step compile
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
     remove_passed process &

@@ -16,6 +16,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, Protocol, cast
 
+from bench.kit.tls import use_grpcio_key_exchange
 from bench.processes import BenchFailed
 from master.api.http2.frames import (
     ACK,
@@ -266,6 +267,7 @@ def tls_context(identity: Path | None) -> ssl.SSLContext | None:
     context = None if identity is None else Identity.from_directory(identity).ssl_context()
     if context is not None:
         context.set_alpn_protocols(["h2"])
+        use_grpcio_key_exchange(context)
     return context
 
 

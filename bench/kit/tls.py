@@ -8,6 +8,14 @@ from pathlib import Path
 from typing import cast
 
 
+def use_grpcio_key_exchange(context: ssl.SSLContext) -> None:
+    """Ignore the host's openssl.cnf, as grpcio does. P-384 would triple a handshake's cost."""
+    try:
+        context.set_ecdh_curve("X25519")
+    except (ValueError, ssl.SSLError):
+        context.set_ecdh_curve("prime256v1")  # Older Pythons cannot select X25519.
+
+
 def peer_context(key_and_certificate: Path) -> ssl.SSLContext:
     """Return the context of an emulated peer.
 
@@ -17,12 +25,7 @@ def peer_context(key_and_certificate: Path) -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])
-    # Use a key exchange that grpcio uses. grpcio ignores the host's openssl.cnf, which may prefer
-    # P-384 and thereby triple the cost of a handshake.
-    try:
-        context.set_ecdh_curve("X25519")
-    except (ValueError, ssl.SSLError):
-        context.set_ecdh_curve("prime256v1")  # Older Pythons cannot select X25519.
+    use_grpcio_key_exchange(context)
     context.load_cert_chain(key_and_certificate)
     return context
 

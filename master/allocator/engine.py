@@ -182,17 +182,19 @@ class Engine(Allocator):
 
     def tell(self, event: Event) -> None:
         self.scheduler.is_stale = True
-        # The most frequent event is tested without a class pattern, which is slow.
+        # The most frequent events are tested without a class pattern, which is slow.
         if isinstance(event, Freed):
             if event.agent_id in self._agents:
                 self._dirty[event.agent_id] = None
                 self._has_freed = True
-            return
-        if not isinstance(event, Refusal):
+        elif isinstance(event, Refusal):
+            self._refused(event)
+        else:
             self._guarantees.forget()
+            self._cluster_changed(event)
+
+    def _cluster_changed(self, event: Event) -> None:
         match event:
-            case Refusal():
-                self._refused(event)
             case AgentChanged(agent, attributes_changed):
                 self._agent_changed(agent, attributes_changed)
             case AgentRemoved(agent_id):

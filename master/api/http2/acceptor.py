@@ -11,7 +11,7 @@ import errno
 import os
 import resource
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Final
 
 from mesos_py.telemetry import logs
@@ -47,11 +47,15 @@ def listen(ip: str, port: int) -> socket.socket:
 
 
 class Acceptor:
-    """The accept loop of a listening socket, which connects each client to a new protocol."""
+    """The accept loop of a listening socket, which passes each new socket to `serve`."""
 
-    def __init__(self, listening: socket.socket, factory: Callable[[], asyncio.Protocol]) -> None:
+    def __init__(
+        self,
+        listening: socket.socket,
+        serve: Callable[[socket.socket], Coroutine[None, None, None]],
+    ) -> None:
         self._socket = listening
-        self._factory = factory
+        self._serve = serve
         self._loop = asyncio.get_running_loop()
         self._connecting: set[asyncio.Task[None]] = set()
         self._retry: asyncio.TimerHandle | None = None
@@ -60,7 +64,7 @@ class Acceptor:
         self._loop.add_reader(self._socket, self._accept)
 
     async def close(self) -> None:
-        """Stop listening, and wait until the accepted sockets have their protocols. Idempotent."""
+        """Stop listening, and wait until the accepted sockets are being served. Idempotent."""
         if self._retry is not None:
             self._retry.cancel()
         if self._socket.fileno() >= 0:
@@ -84,7 +88,7 @@ class Acceptor:
                 accepted.close()
                 self._pause(os.strerror(errno.EMFILE), limit)
                 return
-            task = self._loop.create_task(self._connect(accepted))
+            task = self._loop.create_task(self._serve(accepted))
             self._connecting.add(task)
             task.add_done_callback(self._connecting.discard)
 
@@ -92,9 +96,3 @@ class Acceptor:
         log.error("cannot accept connections", error=error, max_open_files=limit)
         self._loop.remove_reader(self._socket)
         self._retry = self._loop.call_later(RETRY_S, self.start)
-
-    async def _connect(self, accepted: socket.socket) -> None:
-        try:
-            await self._loop.connect_accepted_socket(self._factory, accepted)
-        except OSError:
-            accepted.close()  # The client has already disconnected.

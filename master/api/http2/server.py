@@ -43,19 +43,6 @@ class FrontEnds(Protocol):
     async def stop(self, grace_s: float) -> None: ...
 
 
-class _SocketAcceptor(Acceptor):
-    """An acceptor that passes each socket to `serve` instead of creating a transport."""
-
-    def __init__(
-        self, listening: socket.socket, serve: Callable[[socket.socket], Awaitable[None]]
-    ) -> None:
-        super().__init__(listening, asyncio.Protocol)
-        self._serve = serve
-
-    async def _connect(self, accepted: socket.socket) -> None:
-        await self._serve(accepted)
-
-
 class Http2Server:
     """A minimal replacement for `grpc.aio.Server`, bound to one event loop.
 
@@ -85,7 +72,7 @@ class Http2Server:
     def bind(self, ip: str, port: int) -> int:
         """Bind a listening socket and return its port. Raises like `rpc.bind`."""
         bound = listen(ip, port)
-        self._acceptors.append(_SocketAcceptor(bound, self.serve))
+        self._acceptors.append(Acceptor(bound, self.serve))
         return int(bound.getsockname()[1])
 
     def add_generic_rpc_handlers(self, handlers: object) -> None:

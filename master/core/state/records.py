@@ -93,6 +93,7 @@ class Task:
         role: str,
         resources: Resources,
         executor_id: str | None = None,
+        *,
         state: TaskState.ValueType = TASK_STAGING,
     ) -> None:
         self.framework_id = framework_id

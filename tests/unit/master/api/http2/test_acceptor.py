@@ -17,6 +17,10 @@ class Greeter(asyncio.Protocol):
         transport.close()
 
 
+async def greet(accepted):
+    await asyncio.get_running_loop().connect_accepted_socket(Greeter, accepted)
+
+
 async def greeting(host, port):
     reader, writer = await asyncio.open_connection(host, port)
     try:
@@ -30,7 +34,7 @@ async def greeting(host, port):
 @pytest.mark.parametrize("ip", ["127.0.0.1", "0.0.0.0"])
 async def test_ipv4_clients_are_reported_with_their_ipv4_address(ip):
     bound = acceptor.listen(ip, 0)
-    accepting = acceptor.Acceptor(bound, Greeter)
+    accepting = acceptor.Acceptor(bound, greet)
     accepting.start()
     try:
         assert (await greeting("127.0.0.1", bound.getsockname()[1])).startswith("127.0.0.1:")
@@ -51,7 +55,7 @@ def test_an_address_of_another_host_cannot_be_bound():
 async def test_clients_are_refused_while_few_descriptors_are_left(monkeypatch):
     monkeypatch.setattr(acceptor, "RETRY_S", 0)
     bound = acceptor.listen("127.0.0.1", 0)
-    accepting, port = acceptor.Acceptor(bound, Greeter), bound.getsockname()[1]
+    accepting, port = acceptor.Acceptor(bound, greet), bound.getsockname()[1]
     accepting.start()
     try:
         with monkeypatch.context() as patch:
