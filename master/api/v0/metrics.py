@@ -100,7 +100,7 @@ def _agents(c: Cluster | None) -> dict[str, float]:
     }
 
 
-def _tasks(frameworks: Iterable[Framework], counters: Counter[str]) -> dict[str, float]:
+def _tasks(frameworks: Iterable[Framework], counters: Mapping[str, int]) -> dict[str, float]:
     now = _states(frameworks)
     found: dict[str, float] = {
         f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _GAUGE_STATES
