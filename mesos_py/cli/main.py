@@ -196,12 +196,21 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
     code = run(args)
-    # Only an ordinary exit waits for other threads.
-    if group.is_frequent and sum(not each.daemon for each in threading.enumerate()) == 1:
-        process.exit_now(code)
     # Collection is still paused after --help or --version.
     process.resume_gc()
     sys.exit(code)
+
+
+def script() -> NoReturn:
+    """Run the `mesos-py` script, which can exit faster because no caller awaits SystemExit."""
+    try:
+        main()
+    except SystemExit as ended:
+        # Only an ordinary exit waits for other threads.
+        is_alone = sum(not each.daemon for each in threading.enumerate()) == 1
+        if group.is_frequent and is_alone and isinstance(ended.code, int):
+            process.exit_now(ended.code)
+        raise
 
 
 def run(args: Sequence[str] | None = None) -> int:

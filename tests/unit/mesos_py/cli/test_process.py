@@ -12,14 +12,14 @@ from mesos_py.cli.commands.tasks import run
 pytestmark = pytest.mark.long
 
 
-def run_as_tasks(body, **options):
+def run_as_tasks(body, call="main.script()", **options):
     """Run `body` in a new process as the `tasks` command, with buffered output."""
     script = (
         "import atexit, sys, threading, click\n"
         "from mesos_py.cli import main\n"
         f"@click.command()\ndef command(): {body}\n"
         "main._load = lambda name, found: command\n"
-        "main.main(['tasks'])"
+        f"sys.argv[1:] = ['tasks']\n{call}"
     )
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | options
     return subprocess.run([sys.executable, "-EB", "-c", script], text=True, **options)
@@ -47,3 +47,8 @@ def test_fast_exit_fails_if_the_last_output_cannot_be_written():
 def test_frequent_command_waits_for_its_threads():
     work = "lambda: (threading.main_thread().join(), print('done'))"
     assert run_as_tasks(f"threading.Thread(target={work}).start()").stdout == "done\n"
+
+
+def test_program_that_calls_main_can_catch_its_exit():
+    call = "try: main.main()\nexcept SystemExit as ended: print('caught', ended.code)"
+    assert run_as_tasks("return 7", call).stdout == "caught 7\n"
