@@ -24,8 +24,11 @@ _RECORD_BYTES: Final = 16 * 1024
 _CHUNK_BYTES: Final = _RECORD_BYTES
 
 
-class TlsLayer(asyncio.Protocol, asyncio.Transport):
-    """The protocol of a TCP connection, and the transport of `inner` after the handshake."""
+class TlsLayer(asyncio.Protocol):
+    """The protocol of a TCP connection, and the transport of `inner` after the handshake.
+
+    It is no subclass of `asyncio.Transport`, whose slot would overlap a compiled class's fields.
+    """
 
     __slots__ = (
         "_early",
@@ -195,7 +198,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._handshakes.remove(self)
         self._flush()
         self._established = True
-        self._inner.connection_made(self)
+        self._inner.connection_made(cast(asyncio.Transport, self))
         early = bytes(self._early)
         self._early.clear()
         self._read_all(early)

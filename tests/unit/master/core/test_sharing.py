@@ -78,3 +78,21 @@ def test_wide_gang_starts_within_one_time_limit_behind_a_backlog_and_kills_nothi
     assert len(gang.starts) == 3
     assert max(gang.starts) <= 20 + 26
     assert not any(each.kills for each in queues)
+
+
+def test_guarantees_are_reused_until_a_framework_or_a_policy_changes():
+    scene = Scene(8)
+    core = scene.cluster.core.cluster
+
+    def guaranteed():
+        return sorted(each["cpus"] for each in core.allocator.guarantees(core.ledger).values())
+
+    Queue(scene, "lab", 2)
+    scene.run_until(5)
+    assert core.allocator.guarantees(core.ledger) is core.allocator.guarantees(core.ledger)
+    assert guaranteed() == [8000]
+    Queue(scene, "other", 2)
+    scene.run_until(10)
+    assert guaranteed() == [4000, 4000]
+    core.allocator.tell(PolicyChanged("lab", RolePolicy(weight=3)))
+    assert guaranteed() == [2000, 6000]
