@@ -2,7 +2,7 @@
 
 import importlib
 
-from tools.compiled_wheel import MODULES, ROOT
+from master.compiled.manifest import MODULES, ROOT
 
 
 def module_name(path):
@@ -13,12 +13,11 @@ def test_no_interpreted_class_of_the_master_extends_a_compiled_one():
     for path in (ROOT / "master").rglob("[!_]*.py"):
         if "node_modules" not in path.parts:
             importlib.import_module(module_name(path.relative_to(ROOT)))
-    compiled = set(map(module_name, MODULES))
     assert not [
         child
-        for name in compiled
+        for name in MODULES
         for base in vars(importlib.import_module(name)).values()
         if isinstance(base, type) and base.__module__ == name
         for child in base.__subclasses__()
-        if child.__module__.startswith("master.") and child.__module__ not in compiled
+        if child.__module__.startswith(("master.", "mesos_py.")) and child.__module__ not in MODULES
     ]

@@ -13,6 +13,7 @@ from master.api.http.metrics import http_families
 from master.api.metrics import catalog
 from master.api.metrics.ensemble import EnsembleMonitor
 from master.api.metrics.exporter import PREFIX, MasterMetrics
+from master.api.metrics.front_ends import front_end_families
 from master.api.metrics.protections import protection_families
 from master.backup.metrics import backup_families
 from mesos_py.security.guard import Guard
@@ -66,6 +67,7 @@ def test_new_leader_exports_each_documented_metric_once(tmp_path):
     families = [
         *MasterMetrics(election, tmp_path).families(),
         *EnsembleMonitor().families(),
+        *front_end_families(None),
         *protection_families(Guard()),
         *backup_families(PREFIX, Mock(), unused=False),
         *http_families(Mock(answered={})),
