@@ -40,7 +40,7 @@ def test_stopped_benchmark_saves_finished_steps_and_fails(
     (tmp_path / "uploads.json").write_text("earlier")
     handler = signal.getsignal(signal.SIGTERM)
     try:
-        outcome = CliRunner().invoke(cli.main, ["uploads", f"--results={tmp_path}"])
+        outcome = CliRunner().invoke(cli.main, ["uploads", "--quick", f"--results={tmp_path}"])
     finally:
         signal.signal(signal.SIGTERM, handler)
     assert outcome.exit_code == code
