@@ -27,7 +27,7 @@ _CHUNK_BYTES: Final = _RECORD_BYTES
 class TlsLayer(asyncio.Protocol):
     """The protocol of a TCP connection, and the transport of `inner` after the handshake.
 
-    It is no subclass of `asyncio.Transport`, whose slot would overlap a compiled class's fields.
+    Subclassing `asyncio.Transport` would add a slot that overlaps a compiled class's fields.
     """
 
     __slots__ = (
