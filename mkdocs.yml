@@ -38,73 +38,73 @@ nav:
   - Concepts:
       - concepts/overview.md
       - concepts/alternatives.md
-      - concepts/promise.md
-      - concepts/revocation.md
-      - concepts/allocation.md
-      - concepts/plans.md
+      - concepts/sharing.md
+      - concepts/preemption.md
+      - reference/scheduling/allocation.md
+      - reference/scheduling/plans.md
       - concepts/shared-state.md
       - concepts/high-availability.md
       - concepts/glossary.md
   - Running jobs:
-      - tasks/services.md
-      - tasks/batch.md
-      - tasks/submissions.md
-      - tasks/distributed-training.md
-      - frameworks/spark.md
-      - frameworks/dask.md
-      - frameworks/futures.md
-      - frameworks/slurm.md
-      - frameworks/mpi.md
-      - frameworks/torque.md
-      - frameworks/flow.md
+      - reference/jobs/services.md
+      - reference/jobs/batch.md
+      - reference/jobs/submissions.md
+      - reference/jobs/gangs.md
+      - reference/engines/spark.md
+      - reference/engines/dask.md
+      - reference/engines/futures.md
+      - reference/engines/slurm.md
+      - reference/engines/mpi.md
+      - reference/engines/torque.md
+      - reference/engines/flow.md
   - Configuring tasks:
-      - tasks/sandboxes.md
-      - tasks/environment.md
-      - tasks/uploads.md
-      - tasks/job-files.md
-      - tasks/templates.md
-      - tasks/fetcher.md
-      - tasks/secrets.md
-      - tasks/images.md
-      - tasks/gpus.md
-      - tasks/placement.md
-      - tasks/sidecars.md
-      - tasks/stopping.md
-      - tasks/pausing.md
-      - tasks/health-checks.md
-      - tasks/volumes.md
-      - tasks/task-groups.md
-      - tasks/nested-containers.md
+      - reference/tasks/sandboxes.md
+      - reference/tasks/environment.md
+      - reference/tasks/uploads.md
+      - reference/jobs/files.md
+      - reference/jobs/templates.md
+      - reference/tasks/fetcher.md
+      - reference/tasks/secrets.md
+      - reference/tasks/images.md
+      - reference/tasks/gpus.md
+      - reference/jobs/placement.md
+      - reference/jobs/sidecars.md
+      - reference/tasks/stopping.md
+      - reference/scheduling/pausing.md
+      - reference/tasks/health-checks.md
+      - reference/tasks/volumes.md
+      - reference/tasks/task-groups.md
+      - reference/tasks/nested-containers.md
   - Cluster setup:
       - operations/install.md
       - operations/manual-install.md
       - operations/sizing.md
-      - operations/compiled-master.md
-      - operations/supported-versions.md
+      - reference/cluster/compiled-master.md
+      - reference/cluster/supported-versions.md
       - operations/isolation.md
-      - operations/limits.md
-      - operations/networks.md
-      - operations/image-store.md
-      - operations/docker.md
+      - reference/cluster/limits.md
+      - reference/cluster/networks.md
+      - reference/cluster/image-store.md
+      - reference/cluster/docker.md
       - operations/plans.md
   - Security:
       - operations/security.md
-      - operations/certificates.md
-      - operations/access-control.md
-      - operations/policy.md
-      - operations/threat-model.md
+      - reference/security/certificates.md
+      - reference/security/access-control.md
+      - reference/security/policy.md
+      - reference/security/threat-model.md
   - Operations:
       - operations/console.md
       - operations/monitoring.md
-      - operations/agent-health.md
-      - operations/history.md
+      - reference/cluster/agent-health.md
+      - reference/cluster/history.md
       - operations/troubleshooting.md
       - operations/maintenance.md
-      - operations/reservations.md
+      - reference/scheduling/reservations.md
       - operations/upgrade.md
       - operations/backup.md
       - operations/lost-registry.md
-      - operations/simulator.md
+      - reference/scheduling/simulator.md
   - Migration:
       - operations/migrating-from-mesos.md
       - reference/job-import.md
@@ -119,11 +119,11 @@ nav:
       - sdk/testing.md
       - sdk/plugins.md
   - Frozen engines:
-      - frameworks/frozen.md
-      - frameworks/mapreduce.md
-      - frameworks/mapreduce-data.md
-      - frameworks/rdd.md
-      - frameworks/webfarm.md
+      - reference/engines/frozen.md
+      - reference/engines/mapreduce.md
+      - reference/engines/mapreduce-data.md
+      - reference/engines/rdd.md
+      - reference/engines/webfarm.md
   - Reference:
       - reference/cli.md
       - reference/configuration.md

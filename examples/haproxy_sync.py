@@ -2,7 +2,7 @@
 
     python examples/haproxy_sync.py JOB PORT_NAME SOCKET BACKEND
 
-The backend needs a `server-template` with enough servers; see docs/tasks/services.md.
+The backend needs a `server-template` with enough servers; see docs/reference/jobs/services.md.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Distributed training examples. See docs/tasks/distributed-training.md."""
+"""Distributed training examples. See docs/reference/jobs/gangs.md."""

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Start one Ray node per gang member, and run a driver on the head once all nodes have joined.
-# See docs/tasks/distributed-training.md.
+# See docs/reference/jobs/gangs.md.
 #
 #   mesos-py run --until-leader-exits -n NODES --mem 2GB --secret-env RAY_AUTH_TOKEN ./ray.sh COMMAND...
 set -eu

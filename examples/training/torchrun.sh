@@ -1,5 +1,5 @@
 #!/bin/sh
-# Run torchrun as one node of a gang. See docs/tasks/distributed-training.md.
+# Run torchrun as one node of a gang. See docs/reference/jobs/gangs.md.
 #
 #   mesos-py run --per-agent 1 -n NODES ./torchrun.sh --nproc-per-node N SCRIPT [ARGUMENT]...
 set -eu

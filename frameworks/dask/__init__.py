@@ -1,4 +1,4 @@
-"""A Dask cluster whose workers are mesos-py tasks. See docs/frameworks/dask.md."""
+"""A Dask cluster whose workers are mesos-py tasks. See docs/reference/engines/dask.md."""
 
 from __future__ import annotations
 

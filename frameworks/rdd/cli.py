@@ -176,7 +176,7 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
 
     In the program, `import pyspark` resolves to this engine.  Properties that it sets override
     those given here.  Other spark-submit options are reported or refused
-    (docs/frameworks/rdd.md).  The exit code is the program's.
+    (docs/reference/engines/rdd.md).  The exit code is the program's.
     """
     if script.suffix in (".jar", ".R"):
         raise InvalidValue("SCRIPT", str(script), _SPARK_REFUSED["--class"])

@@ -1,1 +1,1 @@
-"""The durable task history and usage reports. See docs/operations/history.md."""
+"""The durable task history and usage reports. See docs/reference/cluster/history.md."""

@@ -75,7 +75,7 @@ def command() -> None:
     mesos-py flow submit -n 100 --restartable -- ./work.sh
     mesos-py flow status
 
-    See docs/frameworks/flow.md for the policies and the job file.
+    See docs/reference/engines/flow.md for the policies and the job file.
     """
 
 

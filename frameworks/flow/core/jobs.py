@@ -54,7 +54,7 @@ class TaskSpec(NamedTuple):
 
 @dataclass(frozen=True)
 class JobSpec:
-    """A valid job. docs/frameworks/flow.md describes the fields.
+    """A valid job. docs/reference/engines/flow.md describes the fields.
 
     Attributes:
         command: A shell command, or a program and its arguments.

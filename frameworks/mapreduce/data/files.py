@@ -272,7 +272,7 @@ def _scan(path: str) -> Iterator[Entry]:
 
 
 def _list_http(fs: FileSystem, url: str) -> Iterator[Entry]:
-    # Parse an agent's sandbox listing (docs/tasks/sandboxes.md).
+    # Parse an agent's sandbox listing (docs/reference/tasks/sandboxes.md).
     try:
         found = msgspec.json.decode(fs.cat_file(url), type=_Directory)
     except msgspec.MsgspecError:

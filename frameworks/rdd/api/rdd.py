@@ -84,7 +84,7 @@ class RDD(Generic[T]):
     """An immutable, partitioned collection that is computed when an action needs it.
 
     Create RDDs with a `SparkContext` or by transforming another RDD. Methods have PySpark's names,
-    parameters and defaults; docs/frameworks/rdd.md lists the differences.
+    parameters and defaults; docs/reference/engines/rdd.md lists the differences.
     """
 
     def __init__(self, node: Node, ctx: RddContext) -> None:

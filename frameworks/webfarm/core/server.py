@@ -18,7 +18,7 @@ SITE: Final = ".served"
 LINGER_S: Final = 3.0
 # The exit code for a port conflict, equal to EADDRINUSE.
 PORT_IN_USE: Final = 98
-# Archive suffixes that the fetcher extracts. See docs/tasks/fetcher.md.
+# Archive suffixes that the fetcher extracts. See docs/reference/tasks/fetcher.md.
 _ARCHIVES: Final = (
     *(".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz"),
     *(".tar.zst", ".tzst", ".zip"),

@@ -11,7 +11,7 @@ import pytest
 from tests.kit.local import LIMIT_S, Local
 from tests.kit.waiting import until
 
-PAGE = (Path(__file__).parents[3] / "docs/concepts/promise.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/concepts/sharing.md").read_text()
 
 
 def examples(heading):

@@ -16,7 +16,7 @@ from tests.kit.flow.service import Service
 from tests.kit.local import LIMIT_S
 from tests.kit.waiting import until
 
-MANUAL = Path(__file__).parents[3] / "docs/frameworks/flow.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/engines/flow.md"
 # A sandbox is below its agent's work directory, which the test kit names after the agent.
 WHERE = "echo $PWD | sed -E 's,.*/([^/]+)/agents/.*,\\1,'"
 

@@ -1,4 +1,4 @@
-"""Compare this engine with the recorded answers of PySpark 4.0 (see docs/frameworks/rdd.md)."""
+"""Compare this engine with the recorded answers of PySpark 4.0 (see docs/reference/engines/rdd.md)."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ from tests.kit.local import environment
 from tests.kit.rdd.differential import cases
 
 RAW_LINES = [b"caf\xe9", b"\xff\xfe", b"\xe2\x82", b"\xf0\x9f\x98x", b"\xc0\x80"]
-# This engine's answers where they differ; docs/frameworks/rdd.md lists each difference.
+# This engine's answers where they differ; docs/reference/engines/rdd.md lists each difference.
 DIFFERENT = {
     # Bytes are not altered.
     'sc.textFile("invalid", use_unicode=False)': ascii(RAW_LINES),

@@ -289,7 +289,7 @@ def test_webfarm_reports_a_port_conflict_and_a_missing_site_and_keeps_serving(fa
 
 
 async def test_webfarm_serves_pages_with_custom_server_and_balancer_classes(ground, tmp_path):
-    """Plug in two small classes, as docs/frameworks/webfarm.md describes."""
+    """Plug in two small classes, as docs/reference/engines/webfarm.md describes."""
     site = tmp_path / "www"
     site.mkdir()
     (site / "index.html").write_text("here")

@@ -1,4 +1,4 @@
-"""The store's files (see docs/operations/image-store.md). All methods that do I/O block."""
+"""The store's files (see docs/reference/cluster/image-store.md). All methods that do I/O block."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ RENEW: Final = "Renew it with `mesos-py security issue`."
 RENEW_ZOOKEEPER: Final = "Renew the certificate or its CA, and restart one server at a time."
 _RENEW_DAEMON: Final = (
     "Renew it with `mesos-py security issue`. If `mesos-py setup` installed the daemon, see its "
-    "log for the reason why the renewal fails, and docs/operations/certificates.md."
+    "log for the reason why the renewal fails, and docs/reference/security/certificates.md."
 )
 _RENEW_CA: Final = "Renew or replace the CA; see docs/operations/security.md."
 _RENEW_CLIENT: Final = "Renew the certificate or CA in the directory that ?identity= in --zk names."
