@@ -12,15 +12,25 @@ from agent.flags import AgentFlags
 from master.flags import MasterFlags
 from mesos_py.cli.main import GROUP
 from mesos_py.config.flags import flags_of
+from tests.kit.shell_blocks import command_blocks
 
 pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).parents[2]
-NAMES = ("install", "upgrade", "backup", "maintenance", "reservations", "troubleshooting")
-NAMES += ("manual-install", "certificates", "lost-registry")
-PAGE = "".join((ROOT / f"docs/operations/{name}.md").read_text() for name in NAMES)
+NAMES = {
+    "operations": "install manual-install zookeeper security tenants upgrade backup lost-registry "
+    "maintenance troubleshooting",
+    "reference": "scheduling/reservations security/certificates",
+    "reference/cluster": "setup zookeeper compose backups registry-recovery maintenance doctor "
+    "troubleshooting",
+}
+PAGE = "".join(
+    (ROOT / f"docs/{folder}/{name}.md").read_text()
+    for folder, names in NAMES.items()
+    for name in names.split()
+)
 SPANS = re.findall(r"`([^`\n]+)`", PAGE)
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+BLOCKS = command_blocks(PAGE)
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +78,7 @@ def test_documented_commands_and_options_exist():
             continue
         known = options(words)
         asked = {word for word in words[2:] if word.startswith("--")}
-        assert asked <= known, words
+        assert asked <= known | {"--help"}, words
 
 
 def test_documented_flags_are_declared():

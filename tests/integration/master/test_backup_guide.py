@@ -13,11 +13,12 @@ from tests.kit.cluster import ON, Cluster, Daemon
 from tests.kit.local import LIMIT_S
 from tests.kit.masters import SESSION
 from tests.kit.security import SecureCluster, request
+from tests.kit.shell_blocks import command_blocks
 from tests.kit.waiting import until
 from tests.kit.zookeeper import NEEDS, Ensemble
 
 GUIDE = (Path(__file__).parents[3] / "docs/operations/backup.md").read_text()
-BACK_UP, RESTORE, OFFLINE, OFFLINE_ZK = re.findall(r"^```sh\n(.*?)^```$", GUIDE, re.M | re.S)
+BACK_UP, RESTORE, OFFLINE, OFFLINE_ZK = command_blocks(GUIDE)
 # After a restore, jobs wait for a part of this time, in case more agents report their tasks.
 REREGISTER = "10s"
 JOB = """name = "payroll"

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.kit import waiting
 from tests.kit.machines.systemd import LIMIT_S, ROOT, unpack_zookeeper
+from tests.kit.shell_blocks import command_blocks
 
 MASTERS, AGENTS = ("m1", "m2", "m3"), ("a1", "a2", "a3")
 SERVICE = """
@@ -46,7 +47,7 @@ class Guide:
         page = (ROOT / "docs/operations/install.md").read_text()
         section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
         count = 0
-        for line in "".join(re.findall(r"```sh\n(.*?)```", section, re.S)).splitlines():
+        for line in "".join(command_blocks(section)).splitlines():
             command, _, hosts = line.partition("# on ")
             for host in hosts.split(", "):
                 count += command.startswith("mesos-py ")

@@ -191,7 +191,7 @@ def test_queries_name_only_real_metrics_and_labels():
 def test_every_alert_is_tested_and_documented():
     names = {each["alert"].removeprefix("MesosPy") for each in rules()}
     assert names == {alert for alert, _ in FAULTS}
-    page = (SHIPPED.parents[1] / "docs/operations/monitoring.md").read_text()
+    page = (SHIPPED.parents[1] / "docs/reference/cluster/monitoring.md").read_text()
     rows = re.findall(r"^\| `(\w+)` \| (\w+) \| ?(\w*) \|", page, re.MULTILINE)
     assert [(f"MesosPy{name}", *rest) for name, *rest in rows] == [
         (each["alert"], each["labels"]["severity"], each.get("for", "")) for each in rules()

@@ -159,7 +159,7 @@ def test_issue_warns_when_a_shared_certificate_loses_hosts(security):
     assert "is not valid for m1, 10.0.0.1" in security("issue", "master", "master", "--host=m4")[1]
 
 
-def test_guide_lists_the_agents_default_limits():
-    page = (ROOT / "docs/operations/install.md").read_text()
+def test_reference_lists_the_agents_default_limits():
+    page = (ROOT / "docs/reference/cluster/setup.md").read_text()
     for name, value in agent.DEFAULTS.items():
         assert f"`{name} = {json.dumps(value)}`" in page
