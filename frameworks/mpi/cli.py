@@ -19,6 +19,7 @@ from mesos_py.cli.options import (
 )
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.topology_option import same_of, topology_options
+from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -33,7 +34,17 @@ def command() -> None:
     """Run MPI programs built with MPICH or Open MPI."""
 
 
-@command.command("run", context_settings={"allow_interspersed_args": False})
+@command.command(
+    "run",
+    cls=SectionedCommand,
+    sections={
+        "Ranks": "-n --ppn --cpus --mem --name --user",
+        "Program and files": "--backend --image --file --uri --wdir --env",
+        "Scheduling": "--role --priority --placement --same --prefer-same --scheduling",
+        "Time": "--time-limit --timeout --start-timeout",
+    },
+    context_settings={"allow_interspersed_args": False},
+)
 @master_option
 @click.option(
     "-n",
@@ -161,11 +172,11 @@ def run(master: str | None, **options: Any) -> None:
     """Run PROGRAM as an MPI job and stream its output.
 
     \b
-    mesos-py mpi run -n 8 /shared/bin/ring
-    mesos-py mpi run -n 8 --file ring ./ring
-    mesos-py mpi run -n 8 --ppn 2 --cpus 2 --mem 1024 --uri 'http://host/ring executable' ./ring
-    mesos-py mpi run -n 4 --backend openmpi --placement one-per-agent --file hpccinf.txt hpcc
-    mesos-py mpi run -n 2 sh -c 'echo "$PMI_RANK on $(hostname)"'
+    Examples:
+      mesos-py mpi run -n 8 /shared/bin/ring    # installed on every agent
+      mesos-py mpi run -n 8 --file ring ./ring  # sent from this machine
+      mesos-py mpi run -n 8 --ppn 2 --cpus 2 --mem 1GB /shared/bin/ring
+      mesos-py mpi run -n 4 --backend openmpi --file hpccinf.txt hpcc
 
     PROGRAM must exist on every agent, or be copied with --file or --uri and run as ./PROGRAM.
     --backend must match the MPI that it was built with, which must also be installed on this

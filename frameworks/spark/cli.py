@@ -15,6 +15,7 @@ from frameworks.common.spark_types import size_option
 from mesos_py.cli.options import DURATION, json_option, master_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
+from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.telemetry import logs
 
@@ -132,19 +133,29 @@ def _print_version(ctx: click.Context, param: click.Parameter, given: bool) -> N
         ctx.exit()
 
 
+_SECTIONS = {
+    "Workers": "--executor-cores --executor-memory --executor-gpus --role --user",
+    "Scaling": "--num-executors --total-executor-cores --min-workers --max-workers --idle",
+    "Software and files": "--image --python --upload --upload-exclude --conf --properties-file",
+}
+
+
 @click.group(short_help=SUMMARIES["spark"])
 def command() -> None:
     """Run unmodified Apache Spark in standalone mode, with workers that follow demand.
 
-    Spark comes from SPARK_HOME or the pyspark package, and needs Java.
-
     \b
-    mesos-py spark submit --executor-memory 4g job.py
-    mesos-py spark up --max-workers 20 &
+    Examples:
+      mesos-py spark submit --executor-memory 4g job.py
+      mesos-py spark up --max-workers 20 &
+
+    Spark comes from SPARK_HOME or the pyspark package, and needs Java.
     """
 
 
-@command.command(context_settings={"allow_interspersed_args": False})
+@command.command(
+    cls=SectionedCommand, sections=_SECTIONS, context_settings={"allow_interspersed_args": False}
+)
 @_property_options
 @_submit_options
 @click.option("--verbose", "-v", is_flag=True, help="Log the workers' starts and exits.")
@@ -160,6 +171,11 @@ def command() -> None:
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
     """Run a Python file or JAR with spark-submit.
+
+    \b
+    Examples:
+      mesos-py spark submit --executor-memory 4g job.py
+      mesos-py spark submit --upload mylib --upload rates.csv job.py
 
     The driver runs here. The application uses the cluster of `spark up` if one is running for the
     same master. Otherwise, or with --upload, it gets a cluster of its own. Other spark-submit
@@ -194,7 +210,7 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
         )
 
 
-@command.command()
+@command.command(cls=SectionedCommand, sections=_SECTIONS)
 @_property_options
 @click.option("--name", default="spark", show_default=True, help="Name of the framework.")
 @click.option("--min-workers", default=0, show_default=True, help="Workers to keep when idle.")
@@ -210,6 +226,10 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
 @click.option("--ui-port", type=_PORT, default=0, help="Port of its web UI.  [default: any]")
 def up(min_workers: int, max_workers: int, idle: float, **options: Any) -> None:
     """Run a cluster that applications share, until `down` or Ctrl-C.
+
+    \b
+    Examples:
+      mesos-py spark up --executor-cores 2 --max-workers 20
 
     Prints `ready ENV_FILE` once it accepts applications. Source that file (`. ENV_FILE`) to point
     pyspark, spark-sql and notebooks at it. The Spark properties become the applications' defaults.

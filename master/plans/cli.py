@@ -77,14 +77,15 @@ def _apply_options(function: Any) -> Any:
 def command() -> None:
     """Check, apply and inspect resource plans.
 
+    \b
+    Examples:
+      mesos-py plan check plan.toml
+      mesos-py plan apply plan.toml --dry-run
+      mesos-py plan apply plan.toml -m "more for batch at night"
+      mesos-py plan tree
+
     A plan is a TOML file that says which roles own, lend, borrow and share the cluster, and when.
     It takes effect on a master that runs with --allocator plan. FILE can be - for stdin.
-
-    \b
-    mesos-py plan check plan.toml
-    mesos-py plan apply plan.toml --dry-run
-    mesos-py plan apply plan.toml -m "more for batch at night"
-    mesos-py plan tree
     """
 
 
@@ -240,7 +241,8 @@ def simulate(
     """Compute what each leaf consumer would get in one group.
 
     \b
-    mesos-py plan simulate plan.toml --capacity 144 --at 17:00 --want web=20,batch=max
+    Examples:
+      mesos-py plan simulate plan.toml --capacity 144 --at 17:00 --want web=20,batch=max
     """
     from master.allocator.plan.model import UNPLANNED
     from master.allocator.plan.tree import Tree
@@ -340,6 +342,11 @@ def diff(
 @with_master
 def apply(client: OperatorClient, /, *, file: str, **options: Any) -> None:
     """Check a plan against the cluster, store it as a new version and put it in force.
+
+    \b
+    Examples:
+      mesos-py plan apply plan.toml --dry-run
+      mesos-py plan apply plan.toml -m "more for web"
 
     A plan with errors, or a stale --if-version, changes nothing.
     """

@@ -35,12 +35,13 @@ MEANING: Final = {
     Exit.NEGATIVE: "failure: not found, request rejected or a daemon failed",
     Exit.USAGE: "invalid usage or input",
     Exit.UNREACHABLE: "no master could be reached",
-    Exit.NOT_RUN: "run: a task never ran, or was lost",
+    Exit.NOT_RUN: "run: a task never ran, or was lost; mpi run: the job was preempted or lost",
     Exit.INCOMPLETE: (
         "run, logs, job logs, cp, tasks, usage: data is missing; "
         "security apply: an agent is behind; "
         "job --wait: an instance is behind; "
-        "doctor: a check could not run"
+        "doctor: a check could not run; "
+        "mpi run: the job exceeds the cluster or its role's limit"
     ),
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",
     Exit.TIMED_OUT: "run: --timeout or --time-limit expired; job: --wait-timeout expired",

@@ -179,6 +179,12 @@ def _broken_command(name: str, error: InvalidValue) -> click.Command:
 def group(identity: str | None = None) -> None:
     """A resource manager for clusters of Linux machines.
 
+    \b
+    Examples:
+      mesos-py local --port 5060          # start a cluster on this machine
+      mesos-py run -n 3 hostname          # run a command three times
+      mesos-py job apply web.toml --wait  # deploy a service
+
     Clients find the master through --master or MESOS_PY_MASTER: host:port, a comma-separated list,
     or zk://host:port,.../path. The default is the identity's master, or 127.0.0.1:5060.
     """

@@ -5,15 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 SECTIONS: Final[dict[str, dict[str, str]]] = {
-    "Cluster": {
-        "local": "Run a master and agents on this machine.",
-        "setup": "Install masters and agents as systemd services.",
-        "master": "Run a master.",
-        "agent": "Run an agent.",
-        "plan": "Check, apply and inspect resource plans.",
-        "security": "Manage certificates, tokens and the access policy.",
-    },
-    "Tasks": {
+    "Commands, services and batch jobs": {
         "run": "Run a command on the cluster and stream its output.",
         "job": "Manage services, batch jobs and schedules.",
         "logs": "Print the output of a task.",
@@ -22,6 +14,17 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "signal": "Send a signal to the program of a task.",
         "kill": "Kill a task.",
         "teardown": "Remove a framework and kill all its tasks.",
+    },
+    "Inspection": {
+        "tasks": "List active tasks, or all tasks with --all.",
+        "top": "Show the CPU, memory, disk and network usage of containers.",
+        "agents": "List agents and their resources.",
+        "frameworks": "List frameworks.",
+        "offers": "List outstanding offers.",
+        "roles": "List roles or change their weights, guarantees and limits.",
+        "explain": "Explain why a framework, task or role is waiting.",
+        "usage": "Report allocated CPU, memory and GPU hours.",
+        "doctor": "Check a host or cluster and say what to fix.",
     },
     "Frameworks": {
         "flow": "Run and queue jobs that are placed by min-cost flow.",
@@ -32,6 +35,14 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "slurm": "Use Slurm's commands on this cluster.",
         "torque": "Run a PBS batch system (qsub, qstat, qdel) on elastic nodes.",
         "webfarm": "Run an autoscaling web farm behind HAProxy.",
+    },
+    "Cluster": {
+        "local": "Run a master and agents on this machine.",
+        "setup": "Install masters and agents as systemd services.",
+        "master": "Run a master.",
+        "agent": "Run an agent.",
+        "plan": "Check, apply and inspect resource plans.",
+        "security": "Manage certificates, tokens and the access policy.",
     },
     "Maintenance": {
         "drain": "Move services off an agent and kill its other tasks.",
@@ -47,17 +58,6 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "unreserve": "Release a dynamic reservation.",
         "volume": "Create, resize, destroy and list persistent volumes.",
         "reservations": "List reservations.",
-    },
-    "Inspection": {
-        "tasks": "List active tasks, or all tasks with --all.",
-        "top": "Show the CPU, memory, disk and network usage of containers.",
-        "agents": "List agents and their resources.",
-        "frameworks": "List frameworks.",
-        "offers": "List outstanding offers.",
-        "roles": "List roles or change their weights, guarantees and limits.",
-        "explain": "Explain why a framework, task or role is waiting.",
-        "usage": "Report allocated CPU, memory and GPU hours.",
-        "doctor": "Check a host or cluster and say what to fix.",
     },
     "Other": {
         "simulate": "Compare scheduler architectures or replay a trace in virtual time.",

@@ -26,6 +26,7 @@ import click
 
 from mesos_py.base.spelling import closest, did_you_mean
 from mesos_py.config import textfiles
+from mesos_py.config.help_sections import write_sections
 from mesos_py.config.types import (
     Kind,
     Rate,
@@ -300,10 +301,7 @@ class GroupedCommand(click.Command):
             if isinstance(param, click.Option) and (record := param.get_help_record(ctx)):
                 group = param.group if isinstance(param, _GroupedOption) else DEFAULT_GROUP
                 sections.setdefault(group, []).append(record)
-        for heading, records in sections.items():
-            if records:
-                with formatter.section(heading):
-                    formatter.write_dl(records)
+        write_sections(formatter, sections)
 
 
 def click_options(cls: type[Any], env_prefix: str = "") -> Callable[[F], F]:

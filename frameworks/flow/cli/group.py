@@ -13,8 +13,10 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import DURATION, master_option, role_option
 from mesos_py.cli.running.detach_options import DETACH_OPTIONS
 from mesos_py.cli.running.gang_options import TOGETHER_OPTIONS
+from mesos_py.cli.running.help import SECTIONS as RUN_SECTIONS
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.topology_option import TOPOLOGY_OPTIONS
+from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.telemetry.logs import FORMATS, LEVELS
 
 STATE_DIRECTORY: Final = old_or_new_state_directory("flow")
@@ -65,15 +67,22 @@ bandwidth_option = click.option(
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 
 
+_SECTIONS = {
+    "Placement": "--policy --input --bandwidth --rack-attribute --restartable",
+    **RUN_SECTIONS,
+}
+
+
 @click.group(short_help=SUMMARIES["flow"])
 def command() -> None:
     """Run and queue jobs that are placed by min-cost flow.
 
     \b
-    mesos-py flow run --policy spread -n 8 -- hostname
-    mesos-py flow serve &
-    mesos-py flow submit -n 100 --restartable -- ./work.sh
-    mesos-py flow status
+    Examples:
+      mesos-py flow run --policy spread -n 8 -- hostname
+      mesos-py flow serve &
+      mesos-py flow submit -n 100 --restartable -- ./work.sh
+      mesos-py flow status
 
     See docs/reference/engines/flow.md for the policies and the job file.
     """
@@ -81,6 +90,8 @@ def command() -> None:
 
 @command.command(
     "run",
+    cls=SectionedCommand,
+    sections=_SECTIONS,
     params=[each for each in run_command.params if each.name not in _NOT_FOR_FLOW],
     context_settings={"allow_interspersed_args": False},
 )
@@ -91,12 +102,13 @@ def command() -> None:
 def run(master: str | None, **options: Any) -> int:
     """Run one job and stream its output. This needs no queue.
 
-    The other options, the output and the exit codes are those of `mesos-py run`.
-
     \b
-    mesos-py flow run --policy spread -n 8 --cpus 0.5 -- hostname
-    mesos-py flow run --policy quincy --input node3,node7:20GB -- ./scan.sh
-    mesos-py flow run --policy network -n 4 --bandwidth 500 -- ./copy.sh
+    Examples:
+      mesos-py flow run --policy spread -n 8 --cpus 0.5 -- hostname
+      mesos-py flow run --policy quincy --input node3,node7:20GB -- ./scan.sh
+      mesos-py flow run --policy network -n 4 --bandwidth 500 -- ./copy.sh
+
+    The other options, the output and the exit codes are those of `mesos-py run`.
     """
     from frameworks.flow.cli.loading import require_extra
 
@@ -145,7 +157,12 @@ def serve(master: str | None, **options: Any) -> None:
     run_server(master, options)
 
 
-@command.command("submit", context_settings={"allow_interspersed_args": False})
+@command.command(
+    "submit",
+    cls=SectionedCommand,
+    sections=_SECTIONS,
+    context_settings={"allow_interspersed_args": False},
+)
 @state_option
 @click.option(
     "-f", "--file", metavar="PATH", help="Job file in TOML or JSON. Options override its fields."
@@ -184,12 +201,13 @@ def serve(master: str | None, **options: Any) -> None:
 def submit(state_dir: Path, wait: bool, **options: Any) -> int:
     """Add a job to the queue and print its ID.
 
+    \b
+    Examples:
+      mesos-py flow submit -n 100 --cpus 2 --mem 4GB --restartable -- ./work.sh
+      mesos-py flow submit --file scan.toml --wait
+
     A single argument runs in a shell; several are executed directly. Read a task's output with
     `mesos-py logs TASK`.
-
-    \b
-    mesos-py flow submit -n 100 --cpus 2 --mem 4GB --restartable -- ./work.sh
-    mesos-py flow submit --file scan.toml --wait
     """
     from frameworks.flow.cli.submitting import submit_job
 

@@ -38,8 +38,9 @@ def command(
     """Run COMMAND in the container of an instance.
 
     \b
-    mesos-py job exec web --index 2 -- cat app.conf
-    mesos-py job exec db -it -- sh
+    Examples:
+      mesos-py job exec web --index 2 -- cat app.conf
+      mesos-py job exec db -it -- sh
 
     During an update, the command runs in the instance's ready task. Otherwise this works like
     `mesos-py exec`, and exits with the command's exit code.

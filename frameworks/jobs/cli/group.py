@@ -19,6 +19,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config.help_sections import SectionedGroup
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
 name_argument: Final = click.argument("name", shell_complete=complete_name)
@@ -31,14 +32,25 @@ if_version_option: Final = click.option(
 )
 
 
-@click.group(short_help=SUMMARIES["job"])
+@click.group(
+    cls=SectionedGroup,
+    sections={
+        "Any job": "apply status logs start stop delete history exec signal",
+        "Services": "endpoints scale restart promote rollback",
+        "Submissions": "submit submissions wait cancel requeue",
+        "Job files": "export import",
+        "Volumes": "volumes forget-volume",
+    },
+    short_help=SUMMARIES["job"],
+)
 def command() -> None:
     """Run services, batch jobs and schedules that outlive this command.
 
     \b
-    mesos-py job apply web.toml --wait
-    mesos-py job status web
-    mesos-py job logs -f web
+    Examples:
+      mesos-py job apply web.toml --wait
+      mesos-py job status web
+      mesos-py job logs -f web
 
     With --wait, the exit code is 1 if the update or run fails, is rolled back or is superseded.
     See docs/reference/job-file.md for the job file.
@@ -58,9 +70,16 @@ for _each in (executing.command, *submission_commands.ALL):
 def apply(session: Session, file: str, dry_run: bool) -> int:
     """Create or update jobs from TOML.
 
+    \b
+    Examples:
+      mesos-py job apply web.toml --dry-run  # show what would change
+      mesos-py job apply web.toml --wait     # deploy, and report the result
+
     FILE holds one job or a [[job]] list. It may also be a directory of .toml files, or - for stdin.
     Secrets are read from the local environment and files. One that is missing here keeps its stored
     value, with a warning, unless its path has changed. The paths in `files` are relative to FILE.
+
+    This file defines a small service:
 
     \b
     name = "web"
@@ -136,12 +155,13 @@ def import_(
 ) -> int:
     """Convert Marathon, Chronos or Metronome JSON to TOML.
 
+    \b
+    Examples:
+      mesos-py job import app.json > app.toml
+      mesos-py job import apps.json -o jobs && mesos-py job apply jobs
+
     FILE is an app, a group, a job, a list of them or a saved API reply, or - for stdin. No cluster
     is needed. If any field is refused, nothing is converted and the exit code is 2.
-
-    \b
-    mesos-py job import app.json > app.toml
-    mesos-py job import apps.json -o jobs && mesos-py job apply jobs
 
     See docs/reference/job-import.md for how each field is converted.
     """
@@ -163,6 +183,11 @@ def import_(
 @with_session
 def status(session: Session, name: str | None, limit: int | None) -> int:
     """List jobs, or show one and why its instances wait.
+
+    \b
+    Examples:
+      mesos-py job status      # all jobs
+      mesos-py job status web  # the instances of one job
 
     NAME can also be the number of a submission.
     """
@@ -214,6 +239,11 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
 def logs(master: str | None, timeout_s: float, **options: Any) -> int:
     """Print the output of a job's instances.
 
+    \b
+    Examples:
+      mesos-py job logs -f web                # follow all instances
+      mesos-py job logs report --run 12 -i 3  # one instance of an earlier run
+
     Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
     The output of an ended task is available until its agent removes the sandbox. Exits with code 5
     if some output is missing. NAME can also be the number of a submission.
@@ -240,7 +270,12 @@ def logs(master: str | None, timeout_s: float, **options: Any) -> int:
 @click.option("--port", metavar="NAME", help="Only the port with this name.")
 @with_session
 def endpoints(session: Session, name: str | None, port: str | None) -> None:
-    """List the addresses of ready instances."""
+    """List the addresses of ready instances.
+
+    \b
+    Examples:
+      mesos-py job endpoints web --port http
+    """
     query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
     reply = session.client.request("GET", "/endpoints", query)
     if name is not None and not reply["endpoints"]:
@@ -256,7 +291,12 @@ def endpoints(session: Session, name: str | None, port: str | None) -> None:
 @click.option("--diff", is_flag=True, help="Also show each version's changed values and files.")
 @with_session
 def history(session: Session, name: str, diff: bool) -> int:
-    """List a job's versions, runs and events."""
+    """List a job's versions, runs and events.
+
+    \b
+    Examples:
+      mesos-py job history web --diff
+    """
     reply = session.client.request("GET", job_path(name, "history"))
     is_complete = not diff or session.compare_files(*reply["versions"])
     session.show(reply, functools.partial(display.show_history, diff=diff))
@@ -270,7 +310,12 @@ def history(session: Session, name: str, diff: bool) -> int:
 )
 @with_session
 def export(session: Session, name: str, version: int | None) -> None:
-    """Print a job's file, without the values of secrets."""
+    """Print a job's file, without the values of secrets.
+
+    \b
+    Examples:
+      mesos-py job export web > web.toml
+    """
     query = {} if version is None else {"version": str(version)}
     reply = session.client.request("GET", job_path(name, "export"), query)
     # TOML is UTF-8 in every locale.
@@ -286,6 +331,10 @@ def export(session: Session, name: str, version: int | None) -> None:
 def scale(session: Session, name: str, instances: int) -> int:
     """Change the number of a service's instances.
 
+    \b
+    Examples:
+      mesos-py job scale web 8 --wait
+
     The next `apply` sets the number to that of its file.
     """
     return session.finish(session.post(job_path(name, "scale"), instances=instances), "scaling")
@@ -297,7 +346,12 @@ def scale(session: Session, name: str, instances: int) -> int:
 @if_version_option
 @with_session
 def restart(session: Session, name: str) -> int:
-    """Replace all instances in a rolling update."""
+    """Replace all instances in a rolling update.
+
+    \b
+    Examples:
+      mesos-py job restart web --wait
+    """
     return session.finish(session.post(job_path(name, "restart")), "restarting")
 
 
@@ -307,7 +361,12 @@ def restart(session: Session, name: str) -> int:
 @if_version_option
 @with_session
 def promote(session: Session, name: str) -> int:
-    """Accept an update's canaries and replace the other instances."""
+    """Accept an update's canaries and replace the other instances.
+
+    \b
+    Examples:
+      mesos-py job promote web --wait
+    """
     return session.finish(session.post(job_path(name, "promote")), "promoted")
 
 
@@ -323,7 +382,13 @@ def promote(session: Session, name: str) -> int:
 @if_version_option
 @with_session
 def rollback(session: Session, name: str, version: int | None) -> int:
-    """Return to an earlier version."""
+    """Return to an earlier version.
+
+    \b
+    Examples:
+      mesos-py job rollback web --wait       # to the previous stable version
+      mesos-py job rollback web --version 3  # to a version from `job history`
+    """
     change = session.post(job_path(name, "rollback"), version=version)
     session.compare_files(change)
     return session.finish(change, "rolling back")
@@ -360,13 +425,16 @@ def start(
 ) -> int:
     """Start a stopped job, or a run of a batch job.
 
+    \b
+    Examples:
+      mesos-py job start report --wait       # run now
+      mesos-py job start report --failed     # repeat the failed indices
+      mesos-py job start report --repeat 12  # repeat run 12
+      mesos-py job start report --scheduled-time 2030-01-31
+
     --env, --repeat and --scheduled-time are for batch jobs, and apply to this run only. The jobs
     that follow with `after` inherit its scheduled time. If another run is active, the job's
     schedule.overlap decides whether the new one waits for it, replaces it or runs beside it.
-
-    \b
-    mesos-py job start export --repeat 12
-    mesos-py job start export --scheduled-time 2030-01-31
     """
     if repeat is not None and scheduled_time is not None:
         raise InvalidValue("--scheduled-time", scheduled_time, "cannot be used with --repeat")
@@ -394,6 +462,10 @@ def start(
 @timeout_option
 def signal_(master: str | None, timeout_s: float, name: str, signal: str, index: int | None) -> int:
     """Send SIGNAL, such as HUP or SIGUSR1, to the program of each running instance.
+
+    \b
+    Examples:
+      mesos-py job signal web HUP
 
     Exits with code 5 if only some of the instances could get the signal. NAME can also be the
     number of a submission.
@@ -431,7 +503,12 @@ def signal_(master: str | None, timeout_s: float, name: str, signal: str, index:
 @if_version_option
 @with_session
 def stop(session: Session, name: str, grace_s: float | None) -> int:
-    """Stop a job's tasks and schedule until `job start`."""
+    """Stop a job's tasks and schedule until `job start`.
+
+    \b
+    Examples:
+      mesos-py job stop web --wait
+    """
     change = session.post(job_path(name, "stop"), grace=grace_s)
     return session.finish(change, "stopping", waiting.stopped)
 
@@ -441,7 +518,12 @@ def stop(session: Session, name: str, grace_s: float | None) -> int:
 @wait_options("its tasks have ended")
 @with_session
 def delete(session: Session, name: str) -> int:
-    """Stop a job and remove its versions and secrets. Its volumes keep their data."""
+    """Stop a job and remove its versions and secrets. Its volumes keep their data.
+
+    \b
+    Examples:
+      mesos-py job delete web --wait
+    """
     change = session.client.request("DELETE", job_path(name))
     return session.finish(change, "deleting", waiting.deleted)
 
@@ -449,7 +531,12 @@ def delete(session: Session, name: str) -> int:
 @command.command("volumes")
 @with_session
 def list_volumes(session: Session) -> None:
-    """List the volumes of jobs, including deleted jobs."""
+    """List the volumes of jobs, including deleted jobs.
+
+    \b
+    Examples:
+      mesos-py job volumes --json
+    """
     session.show(session.client.request("GET", "/volumes"), volumes.show_list)
 
 
@@ -459,6 +546,10 @@ def list_volumes(session: Session) -> None:
 @with_session
 def forget_volume(session: Session, volume_id: str, role: str | None) -> None:
     """Let jobs replace a lost volume with an empty one.
+
+    \b
+    Examples:
+      mesos-py job forget-volume db-0
 
     This drops the record of the volume's agent, and erases no data. A job that declares the volume
     then creates it again, unless a reachable agent has it.

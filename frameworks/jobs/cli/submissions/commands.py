@@ -42,11 +42,12 @@ _index_option: Final = click.option(
 def submit(session: Session, file: str, after: tuple[str, ...], request_id: str | None) -> int:
     """Queue a one-off batch job, and print its number.
 
-    FILE is a job file, or - for stdin. `name` and `type` are optional, and names may repeat.
-
     \b
-    first=$(mesos-py job submit prepare.toml)
-    mesos-py job submit train.toml --after $first --wait
+    Examples:
+      first=$(mesos-py job submit prepare.toml)
+      mesos-py job submit train.toml --after $first --wait
+
+    FILE is a job file, or - for stdin. `name` and `type` are optional, and names may repeat.
     """
     import secrets
 
@@ -84,7 +85,13 @@ def submit(session: Session, file: str, after: tuple[str, ...], request_id: str 
 def submissions(
     session: Session, numbers: tuple[str, ...], records: bool | None, **filters: Any
 ) -> None:
-    """List submissions, or show the state of their indices."""
+    """List submissions, or show the state of their indices.
+
+    \b
+    Examples:
+      mesos-py job submissions --active  # the queue
+      mesos-py job submissions 41        # each index of one submission
+    """
     from mesos_py.cli.history import moment
 
     for key in ("since", "until"):
@@ -111,6 +118,10 @@ def submissions(
 def wait(session: Session, numbers: tuple[str, ...]) -> int:
     """Wait until submissions end.
 
+    \b
+    Examples:
+      mesos-py job wait 41 42
+
     Exits with code 1 unless all have succeeded. An outage of the master does not end the wait.
     """
     return _finish(
@@ -126,7 +137,13 @@ def wait(session: Session, numbers: tuple[str, ...]) -> int:
 def cancel(
     session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], grace_s: float | None
 ) -> int:
-    """Cancel submissions, or some of their indices."""
+    """Cancel submissions, or some of their indices.
+
+    \b
+    Examples:
+      mesos-py job cancel 41
+      mesos-py job cancel 41 --index 50-99
+    """
     return _control(
         session, numbers, indices, "cancelled", partial(session.client.cancel, grace_s=grace_s)
     )
@@ -142,6 +159,10 @@ def requeue(
     session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], failed: bool
 ) -> int:
     """Run the indices of submissions again.
+
+    \b
+    Examples:
+      mesos-py job requeue 41 --failed --wait
 
     Without --failed, this also repeats the indices that succeeded, and restarts those that run.
     """

@@ -27,6 +27,11 @@ if TYPE_CHECKING:
 def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     """List agents and their resources.
 
+    \b
+    Examples:
+      mesos-py agents               # a table
+      mesos-py agents --all --json  # for a script
+
     CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
     cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
     while the agents run different releases. Device resources, such as GPUS, show assigned/total.

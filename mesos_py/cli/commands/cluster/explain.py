@@ -32,6 +32,11 @@ def command(
 ) -> None:
     """Explain why a framework, task or role is waiting.
 
+    \b
+    Examples:
+      mesos-py explain train            # a task or framework
+      mesos-py explain --role research  # a role
+
     Without an argument, explain all frameworks. Identify a task that has not been launched yet by
     the name of its resource request, such as the --name of `mesos-py run`. The name of a job also
     shows what it waits for, such as the jobs in its `after`.

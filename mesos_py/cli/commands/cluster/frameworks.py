@@ -25,6 +25,11 @@ if TYPE_CHECKING:
 def command(client: OperatorClient, *, everything: bool, as_json: bool) -> None:
     """List frameworks.
 
+    \b
+    Examples:
+      mesos-py frameworks               # a table
+      mesos-py frameworks --all --json  # for a script
+
     Disconnected frameworks are included until their failover timeout expires.
     """
     from mesos_py.cli import rows

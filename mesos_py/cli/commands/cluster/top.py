@@ -85,6 +85,11 @@ def command(
 ) -> None:
     """Show the CPU, memory, disk and network usage of containers.
 
+    \b
+    Examples:
+      mesos-py top --by framework --sort mem  # who uses the most memory
+      mesos-py top --once --json              # one sample, for a script
+
     Rates are computed between consecutive samples. CPU time, memory and process counts are always
     available; other columns depend on the agents' isolators. Press Ctrl-C to exit.
     """

@@ -60,6 +60,11 @@ def command(
 ) -> None:
     """Check the cluster or this host, and say what to fix.
 
+    \b
+    Examples:
+      mesos-py doctor         # all masters and agents
+      mesos-py doctor --host  # this machine
+
     The checks cover reachability in both directions, agent health, clocks, certificates, versions,
     ZooKeeper, the registry and its backups, security policies, the protection of tenants, cgroups,
     disk space, descriptor limits and image tools. They change nothing.

@@ -162,6 +162,11 @@ def command(
 ) -> int:
     """Run a master and agents on this machine's loopback address.
 
+    \b
+    Examples:
+      mesos-py local --agents 3 --port 5060    # until Ctrl-C
+      mesos-py local -- mesos-py run hostname  # for one command
+
     Prints `ready master=HOST:PORT` on stdout once all agents have registered, and the address of
     the web console on stderr, then runs until Ctrl-C or SIGTERM. Agent N has the host name
     127.50.0.N and the alias agent-N.

@@ -25,13 +25,14 @@ _MAX_HOSTS_SHOWN: Final = 4
 def command() -> None:
     """Book hosts or resources for a role in advance, from a start to an end.
 
+    \b
+    Examples:
+      mesos-py calendar create demo --role ml --hosts gpu1,gpu2 --start +2h --duration 1h
+      mesos-py calendar list
+      mesos-py calendar delete demo
+
     Other roles' tasks may use them until then if their time limit ends before the start. To set
     resources aside for good, use `mesos-py reserve` or `mesos-py roles set --agents` instead.
-
-    \b
-    mesos-py calendar create demo --role ml --hosts gpu1,gpu2 --start +2h --duration 1h
-    mesos-py calendar list
-    mesos-py calendar delete demo
     """
 
 

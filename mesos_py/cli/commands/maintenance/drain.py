@@ -49,6 +49,11 @@ def command(
 ) -> None:
     """Move services off AGENT (a host name, id or id prefix), then kill its other tasks.
 
+    \b
+    Examples:
+      mesos-py drain a1 --wait
+      mesos-py drain a1 --deadline 30m
+
     The agent gets no new tasks. Services move within their update policy, and instances that are
     left at the deadline are stopped. A disconnected agent is drained when it reconnects. Use
     `mesos-py reactivate` to return a drained agent to service, or to cancel a drain that is still

@@ -32,13 +32,14 @@ def command(
 ) -> None:
     """Reserve RESOURCES on AGENT (a host name, id or id prefix) for a role.
 
+    \b
+    Examples:
+      mesos-py reserve node1 "cpus:4;mem:8192;disk:20480" --role db --label for=orders
+      mesos-py reserve node1 "cpus(db):2" --role db/backup
+
     Reserved resources are offered only to the role and its descendants. Conflicting offers are
     rescinded; resources in use by tasks cannot be reserved. A static reservation can be refined for
     a descendant role, as in the second example.
-
-    \b
-    mesos-py reserve node1 "cpus:4;mem:8192;disk:20480" --role db --label for=orders
-    mesos-py reserve node1 "cpus(db):2" --role db/backup
     """
     from mesos_py.builders.reservations import reserved_for
     from mesos_py.cli import find, output

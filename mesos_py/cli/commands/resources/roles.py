@@ -22,6 +22,7 @@ from mesos_py.cli.options import (
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.config.types import duration_s
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.resources.names import STANDARD, likely_meant
@@ -45,15 +46,16 @@ _QUANTITY_FIELDS: Final = {
 def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s: float) -> None:
     """List roles or change their weights, guarantees and limits.
 
+    \b
+    Examples:
+      mesos-py roles
+      mesos-py roles set web --weight 2 --guarantee "cpus:10;mem:20480"
+      mesos-py roles show web
+
     Without a subcommand, list the roles that have a framework or a policy, and their ancestors.
     HELD is what is allocated or offered to a role and its descendants. USAGE is the largest
     fraction of any cluster resource in HELD, divided by the weight. Its JSON key is `share`.
     With the master's --usage-half-life, PAST-USAGE is the weighted mean of what its tasks held.
-
-    \b
-    mesos-py roles
-    mesos-py roles set web --weight 2 --guarantee "cpus:10;mem:20480"
-    mesos-py roles show web
     """
     if ctx.invoked_subcommand is not None:
         for name in ("as_json", "master", "timeout_s"):
@@ -97,7 +99,15 @@ def _percent(fraction: float | None) -> str:
 # ---- set, unset --------------------------------------------------------------
 
 
-@command.command("set", short_help="Update a role's policy.")
+@command.command(
+    "set",
+    cls=SectionedCommand,
+    sections={
+        "Settings": "--weight --guarantee --limit --agents --priority --need-limit",
+        "Resetting": "--no-weight --no-guarantee --no-limit --no-agents --no-priority --no-need-limit",
+    },
+    short_help="Update a role's policy.",
+)
 @click.argument("role", shell_complete=completers.roles)
 @click.option(
     "--weight", type=float, metavar="NUMBER", help="Fair-share weight relative to sibling roles."
@@ -145,20 +155,16 @@ def _percent(fraction: float | None) -> str:
 def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -> None:
     """Update the policy of ROLE. Omitted settings are unchanged.
 
+    \b
+    Examples:
+      mesos-py roles set web --weight 2            # twice the default fair share
+      mesos-py roles set web --guarantee cpus:10   # at least 10 CPUs on demand
+      mesos-py roles set web/batch --limit cpus:5  # at most 5, for a child role
+      mesos-py roles set web --agents db1,db2      # dedicate two machines
+      mesos-py roles set web --no-limit            # remove only the limit
+
     AMOUNTS, such as "cpus:10;mem:2048", replace the option's whole previous value. The change
     applies once it is stored. Conflicting offers are rescinded; running tasks are not affected.
-
-    \b
-    Give a role twice the default share under contention:
-      mesos-py roles set web --weight 2
-    Guarantee 10 cores and allow at most 40:
-      mesos-py roles set web --guarantee cpus:10 --limit cpus:40
-    Dedicate two machines:
-      mesos-py roles set web --agents db1,db2
-    Limit a child role:
-      mesos-py roles set web/batch --limit cpus:5
-    Remove the limit but keep the guarantee:
-      mesos-py roles set web --no-limit
     """
     policy, fields = changes_of(options)
     with noting_short(client) if "agents" in fields else contextlib.nullcontext():

@@ -76,11 +76,12 @@ def create(
 ) -> None:
     """Create a volume on AGENT from disk reserved with `mesos-py reserve`.
 
-    If the role has several disk reservations, select one with --reserved-by or --label.
-
     \b
-    mesos-py reserve node1 disk:20480 --role db
-    mesos-py volume create node1 --role db --disk 10240 --id orders --path data
+    Examples:
+      mesos-py reserve node1 disk:20480 --role db
+      mesos-py volume create node1 --role db --disk 10240 --id orders --path data
+
+    If the role has several disk reservations, select one with --reserved-by or --label.
     """
     from mesos_py.builders.volumes import volume_on
     from mesos_py.cli import find

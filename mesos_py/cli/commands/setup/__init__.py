@@ -16,9 +16,10 @@ def command() -> None:
     """Install a secure cluster as systemd services.
 
     \b
-    mesos-py setup cluster prod m1               # on your own machine
-    mesos-py setup master --join m1.token        # on m1, as root
-    mesos-py setup agent --join agents.token     # on each agent, as root
+    Examples:
+      mesos-py setup cluster prod m1               # on your own machine
+      mesos-py setup master --join m1.token        # on m1, as root
+      mesos-py setup agent --join agents.token     # on each agent, as root
 
     The commands download nothing, and are safe to repeat.
     """

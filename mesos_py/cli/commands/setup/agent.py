@@ -58,7 +58,8 @@ def command(
     """Create a key, get a certificate from the masters, and start the agent under systemd.
 
     \b
-    mesos-py setup agent --join agents.token --set attributes=rack:a
+    Examples:
+      mesos-py setup agent --join agents.token --set attributes=rack:a
 
     Running it again needs no token. The command then applies --set, and fetches the current CA and
     list of masters. It restarts the agent only after a change, and tasks keep running.

@@ -59,7 +59,8 @@ def command(
     """Install a master, and with several masters its ZooKeeper server, as systemd services.
 
     \b
-    mesos-py setup master --join m1.token --zookeeper /opt/zookeeper
+    Examples:
+      mesos-py setup master --join m1.token --zookeeper /opt/zookeeper
 
     Running it again needs no token. The command then applies --set, repairs the files, and restarts
     only a service whose files changed.

@@ -41,12 +41,13 @@ def command(
 ) -> int:
     """Copy a file or folder from the sandbox of TASK (a name, id or id prefix) to DEST.
 
+    \b
+    Examples:
+      mesos-py cp train:model.pt .  # one file
+      mesos-py cp train:. results   # the whole sandbox
+
     The task may have ended. If DEST is a folder, the copy is made inside it, and - writes a file to
     stdout. To send files to a task, use `mesos-py run --upload`.
-
-    \b
-    mesos-py cp train:model.pt .
-    mesos-py cp train:. whole-sandbox
 
     Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy.
     """

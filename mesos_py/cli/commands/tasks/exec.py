@@ -91,10 +91,13 @@ def command(
 ) -> int:
     """Run COMMAND in the container of TASK (a name, id or id prefix).
 
-    The command inherits the task's environment, working directory and limits. A single argument
-    runs in a shell; several are executed directly. Options must come before TASK:
+    \b
+    Examples:
+      mesos-py exec -it web -- sh        # a shell beside the task
+      mesos-py exec web -- cat app.conf  # one command
 
-        mesos-py exec -it web -- sh
+    The command inherits the task's environment, working directory and limits. A single argument
+    runs in a shell; several are executed directly. Options must come before TASK.
 
     TASK may also be the name of a job, with --index if the job has several instances.
 

@@ -36,6 +36,11 @@ def command(
 ) -> None:
     """Kill TASK (a name, id or id prefix).
 
+    \b
+    Examples:
+      mesos-py kill train             # with the task's own grace period
+      mesos-py kill --grace 0s train  # at once
+
     Returns once the master accepts the request. Use `mesos-py logs -f TASK` to wait for the task to
     exit.
     """

@@ -51,6 +51,11 @@ def command(
 ) -> int:
     """Print the output of TASK (a name, id or id prefix).
 
+    \b
+    Examples:
+      mesos-py logs -f train                  # follow the output
+      mesos-py logs --stderr --tail 20 train  # the latest errors
+
     Output of a terminated task is available until its agent removes the sandbox. If the id or
     name was used again after a task ended, the latest launch is shown. The bytes are written
     unchanged to stdout, even with --stderr.

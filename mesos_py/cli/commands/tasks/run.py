@@ -21,6 +21,7 @@ from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
+from mesos_py.cli.running.help import SECTIONS, SIMILAR_OPTIONS
 from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.spec_options import (
     MAX_NAME,
@@ -34,6 +35,7 @@ from mesos_py.cli.running.stop_options import stop_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
 from mesos_py.cli.uri_option import uri_of
+from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -64,6 +66,9 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections=SECTIONS,
+    epilog=SIMILAR_OPTIONS,
     short_help=SUMMARIES["run"],
     context_settings={"allow_interspersed_args": False},
 )
@@ -311,6 +316,15 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 )
 def command(master: str | None, **options: Any) -> int:
     """Run COMMAND on the cluster and stream its output.
+
+    \b
+    Examples:
+      mesos-py run 'hostname; nproc'                 # a shell command
+      mesos-py run -n 8 --mem 2GB -- uname -a        # eight instances
+      mesos-py run --upload data ./job.sh            # a local script and its data
+      mesos-py run --detach --retry 3 ./train.sh     # continues after you log out
+      mesos-py run --image python:3.13 -- python -V  # in a container
+      mesos-py run -it --cpus 4                      # an interactive shell
 
     A single argument runs in a shell ('sleep 1 && date'); several are executed directly (-- date
     +%s). Each instance gets MESOS_PY_INSTANCE (0, 1, ...) and MESOS_PY_INSTANCES in its

@@ -34,6 +34,11 @@ def command(
 ) -> int:
     """Send SIGNAL, such as HUP or SIGUSR1, to the program of each TASK.
 
+    \b
+    Examples:
+      mesos-py signal HUP web                 # one task
+      mesos-py signal USR1 --framework train  # every task of a `run`
+
     TASK is a name, id or id prefix. The signal goes through shell scripts to the program that they
     run, but not to that program's children. Exits with 5 if only some of the tasks could get it.
     """

@@ -80,6 +80,11 @@ def command(
 ) -> int:
     """List active tasks, or also recently terminated ones with --all.
 
+    \b
+    Examples:
+      mesos-py tasks                            # active tasks
+      mesos-py tasks --state FAILED --since 2d  # recent failures
+
     With --since, list every task that was active in that period. If the history lacks part of it,
     or --limit cuts it short, the command says why and exits with status 5.
     """

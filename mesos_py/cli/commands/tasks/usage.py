@@ -48,6 +48,11 @@ def command(
 ) -> int:
     """Report the CPU, memory and GPU hours allocated to each role or user.
 
+    \b
+    Examples:
+      mesos-py usage --by user --since 7d
+      mesos-py usage --since 2026-11-01 --until 2026-12-01 --csv
+
     The LOST columns show the part that preempted tasks had used, and that has to be repeated.
     CPU-HOURS exclude the time that tasks were paused, which PAUSED-HOURS show. With the master's
     --usage-half-life, PAST-USAGE is the current mean that affects shares, whatever the window.
