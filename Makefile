@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check docs-serve format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -46,7 +46,10 @@ docs: setup ## regenerate the flag and metrics references and build the manual i
 	@$(MAKE) --no-print-directory docs-check
 
 docs-check: setup
-	@$(BIN)/mkdocs build --strict --site-dir build/site
+	@tools/docs.sh
+
+docs-serve: docs-check ## build the manual and serve it, with search, at http://127.0.0.1:8000
+	@$(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site 8000
 
 format: setup ## format the code and apply ruff's fixes
 	@$(BIN)/ruff check --quiet --fix-only $(SOURCES) setup.py tests

@@ -1,25 +1,31 @@
 site_name: mesos-py
 site_dir: build/site
-strict: true
 use_directory_urls: false  # Links also work without a web server.
 
 theme:
-  name: readthedocs
-  highlightjs: false  # It would be loaded from a CDN.
+  name: material
+  font: false  # Fonts would be loaded from a CDN.
+  features: [content.code.copy, navigation.footer, navigation.indexes, search.highlight]
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/weather-night, name: Switch to dark mode }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/weather-sunny, name: Switch to light mode }
 extra_css: [style.css]
 
-validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
+markdown_extensions:
+  - tables
+  - toc: { permalink: true, toc_depth: 3 }
+  - pymdownx.highlight
+  - pymdownx.superfences
 
 plugins:
   - search
   - mkdocstrings:
       handlers:
         python:
-          paths: [.]
           options:
             docstring_style: google
             # Omit private names and protobuf boilerplate.
