@@ -49,10 +49,10 @@ class Gate:
         self._now_s = now_s
         self._ends_s = math.inf
         self._need_name = ""
-        # The need and end time for which bookings were last opened.
+        # The need name and task end time for which `check` last selected the usable bookings.
         self._opened: tuple[str, float] | None = None
         self._deficit: Quantities = {}
-        # By agent, the need and the resources of each charged task.
+        # For each agent, the need name and the resources of every task charged so far.
         self._charged: dict[str, list[tuple[str, Resources]]] = {}
 
     def excludes(self, agent_id: str) -> Skip | None:
@@ -76,7 +76,7 @@ class Gate:
         self._need_name = name
 
     def is_open(self, booking: Booking) -> bool:
-        """Return whether the tasks at hand may use a booking's resources."""
+        """Return whether the tasks being claimed may use a booking's resources."""
         if booking.is_for(self.contender, self._need_name):
             limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
             return limit_s is None or self._ends_s <= self._now_s + limit_s
@@ -87,7 +87,7 @@ class Gate:
         return booking.is_left_to(self.contender)
 
     def is_booked(self, agent_id: str) -> bool:
-        """Return whether a pass has placed the tasks at hand on an agent."""
+        """Return whether a pass has placed the tasks being claimed on an agent."""
         bookings = self._headroom.calendar.on(agent_id)
         return any(each.is_for(self.contender, self._need_name) for each in bookings)
 
@@ -141,6 +141,7 @@ class Gate:
         return quota.breaks_guarantee(tenant.role, tenant.resources.scalars, self.contender.role)
 
     def claimed(self, agent_id: str, resources: Resources) -> None:
-        # An earmark collects resources without charging them, and reports them under its need.
+        # An earmark collects resources without calling `charge`. Report such resources under the
+        # current need.
         for name, amount in self._charged.pop(agent_id, None) or [(self._need_name, resources)]:
             self._on_claimed(Grant(*self.contender.pair, agent_id, amount), name)

@@ -44,7 +44,8 @@ def skip_code(
 ) -> str:
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
-        # `Headroom` has cut the part down to the surplus, unless the part still has the GPUs.
+        # If the part has no GPUs, `Headroom` has already reduced it to the surplus that CPU work
+        # may use.
         is_surplus = contender.uses_gpu_surplus and "gpus" not in part.whole.plain.scalars
         if not is_surplus:
             return "gpu-only"
@@ -222,14 +223,15 @@ class Cycle:
     def _taker_by_targets(
         self, agent: AgentRow, whole: Part, contenders: Collection[Contender] | None
     ) -> Contender | None:
-        """Return the framework to which a plan's stages would give all that is free, if any."""
+        """Return the framework that a plan would give all of the agent's free resources, if any."""
         free = whole.resources
         try:
             first = self._headroom.whole_taker(self._sorter, agent, free, contenders)
             if first is None or first in self._broken:
                 return None
             return None if skip_code(first, agent, free, whole, self._now_s) else first
-        except Exception:  # The stages read the same records, and report the broken one.
+        except Exception:
+            # `_run_stages` reads the same records next, and reports the broken record.
             return None
 
     def _find_winner(
@@ -254,7 +256,9 @@ class Cycle:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
             if length_s is not None and (contender, agent_id, length_s) in self._backfills:
-                continue  # The two grants would be merged, although only one is for short tasks.
+                # This grant would be merged with the backfill grant, although only this grant uses
+                # the short-task share.
+                continue
             try:
                 part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)
                 code = skip_code(contender, agent, free, part, self._now_s)

@@ -80,7 +80,8 @@ MAX_AGENTS: Final = 600
 # Delay before revisiting an agent that was only partly granted because of `max_offer`.
 NEXT_PART_S: Final = 0.02
 MAX_EXPLAINED_NEEDS: Final = 5
-# With more waiting needs, explanations may be older by this long for each, which bounds their cost.
+# With more than MANY_WAITS waiting needs, `explain` reuses the result of a pass to bound its cost.
+# The result may be REUSE_PER_WAIT_S older for each waiting need.
 MANY_WAITS: Final = 20
 REUSE_PER_WAIT_S: Final = 0.01
 
@@ -140,16 +141,16 @@ class Engine(Allocator):
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`.
 
-        It also passes bookings, but preempts only with `AllocatorOptions.preempt`. The relation
-        must be asymmetric, free of side effects and valid for frameworks that have been removed. It
-        is always false by default.
+        If so, `one` goes ahead of the bookings of `other`, but preempts tasks only with
+        `AllocatorOptions.preempt`. The relation must be asymmetric, free of side effects and valid
+        for frameworks that have been removed. The result is always false by default.
         """
         return False
 
     def make_policy(
         self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
     ) -> Policy:
-        """Compute the shares for a pass over some waits."""
+        """Build the policy, including the shares, for a pass over the given waiting needs."""
         reach = self.scheduler.reach_index.at(now_s)
         return Policy(self.options, self.roster, view, reach, self._ranking, waits, now_s)
 
@@ -366,7 +367,8 @@ class Engine(Allocator):
 
     def _update_calendar(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
         scheduler = self.scheduler
-        # A transaction must not take what has just been freed before a pass has assigned it.
+        # Run a pass before a transaction too, so that the transaction cannot take newly freed
+        # resources ahead of waiting needs.
         if is_cycle or (self._has_freed and scheduler.waits):
             self._has_freed = False
             for agent_id in scheduler.update(view, self._headroom, now_s, may_preempt=is_cycle):
@@ -476,7 +478,7 @@ class Engine(Allocator):
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
-        """Return a dry pass. With a long queue, the many commands that ask share a recent one."""
+        """Return the result of a dry-run pass, reusing a recent result if the queue is long."""
         done, size = self._explained, len(self.scheduler.waits)
         is_recent = done is not None and now_s < done.model.now_s + size * REUSE_PER_WAIT_S
         if done is None or not is_recent or any(w.since_s >= done.model.now_s for w in waits):

@@ -166,7 +166,8 @@ class Explainer:
             return "outranked", "higher-ranked frameworks take all available resources"
         text = self._describe_skip(code, contender, agent, free, part, headroom)
         if code == "filtered" and part.code in ("limit", "quota", "held", "booked", "plan"):
-            # It may have declined because the offer was cut.
+            # The framework may have declined only because a rule reduced the offer, so name that
+            # rule too.
             why = self._describe_skip(part.code, contender, agent, free, part, headroom)
             text += f"; only {part.whole} can be offered: {why} ({part.code})" if why else ""
         return (code, text) if text else ("too-small", f"only {free} is free")

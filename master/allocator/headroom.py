@@ -72,10 +72,11 @@ class Headroom:
 
     Attributes:
         calendar: A copy of the bookings, less what this cycle has delivered.
-        unready: Its bookings that are not ready. A pass has checked the ready ones against them.
-        may_claim: The bookings that the transaction at hand may use.
+        unready: The bookings in `calendar` that are not ready. The pass took them into account when
+            it placed the ready bookings.
+        may_claim: Tests whether the current transaction may use a booking.
         claim_ends_s: When the tasks of that transaction reach their time limit.
-        holds: What paused tasks, windows and free GPUs keep.
+        holds: The resources withheld for paused tasks, time windows and free GPUs.
     """
 
     now_s = -math.inf
@@ -153,13 +154,16 @@ class Headroom:
             self.quota.begin(view, self._free_totals.pools(), self._reserved.by_role())
 
     def load(self, calendar: Calendar) -> None:
-        """Withhold the bookings, and charge them so that nobody uses up their limits elsewhere."""
+        """Withhold the booked resources from offers, and charge them to their owners.
+
+        The charge keeps grants on other agents from using up the limit that a booking needs.
+        """
         self._on_loan = 0
         for agent_id, cpus in self.holds.lent.items() if self.quota.guarantees else ():
             if (agent := self._agents.get(agent_id)) and self._pool(agent) == SHARED:
                 self._on_loan += min(cpus, self._view.free(agent_id).scalars.get("cpus", 0))
         if self._on_loan:
-            # The CPUs of paused tasks are no headroom for a guarantee.
+            # Paused tasks will resume, so their CPUs cannot be counted on to meet a guarantee.
             self.quota.add_free("cpus", -self._on_loan)
         if calendar:
             self.calendar = calendar.copy()
@@ -175,7 +179,7 @@ class Headroom:
 
     @property
     def has_rules(self) -> bool:
-        """Whether anything but its size can deny unreserved resources to a task."""
+        """Whether a rule, such as quota, can deny free unreserved resources to a task."""
         return bool(self.quota or self.options.short_share)
 
     def assume(
@@ -195,9 +199,10 @@ class Headroom:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
-        """Count CPUs that a pass borrows as free, or undo that if they are negative.
+        """Count the CPUs that a pass borrows from paused tasks as free.
 
-        The role of the paused task still holds them, so that no limit keeps it from resuming.
+        A negative `cpus` undoes the loan. The CPUs stay charged to the paused task's role, so that
+        no limit keeps the task from resuming.
         """
         if self.quota and self._pool(agent) == SHARED:
             self.quota.add_free("cpus", cpus)
@@ -214,14 +219,17 @@ class Headroom:
                     self.assume(pair, agent, amounts, -1, short=offer.short)
 
     def discharge(self, bookings: Iterable[Booking]) -> None:
-        """Stop charging for some bookings, because the request at hand may use them."""
+        """Remove the charges for the given bookings, because the current request may use them."""
         for booking in bookings:
             self._charge_bookings((booking,), -1)
             booking.charged = {}
 
     @contextmanager
     def relaxed(self, bookings: Collection[Booking], deficit: Quantities) -> Iterator[None]:
-        """Suspend the charges for some bookings, and tolerate a deficit of the guarantees."""
+        """Temporarily remove the charges for `bookings`, and relax the guarantees.
+
+        Inside the context, the free resources may fall short of the unmet guarantees by `deficit`.
+        """
         self._charge_bookings(bookings, -1)
         try:
             with self.quota.tolerating(deficit):
@@ -230,7 +238,11 @@ class Headroom:
             self._charge_bookings(bookings, 1)
 
     def tolerance(self, deficit: Quantities) -> Quantities:
-        """Return the deficit that a ready booking may leave. A pass has allowed for the loans."""
+        """Return how far a ready booking may leave the free resources short of the guarantees.
+
+        The result is `deficit` plus the idle CPUs of paused tasks, which the pass already took into
+        account when it made the booking.
+        """
         if not self._on_loan:
             return deficit
         return {**deficit, "cpus": deficit.get("cpus", 0) + self._on_loan}
@@ -440,7 +452,7 @@ class Headroom:
         return Part(offered, "", limit_s, taken + offered, booking) if offered else NOTHING
 
     def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        """Return the most of each restricted resource that the hard rules allow on an agent."""
+        """Return the maximum of each restricted resource that the hard rules allow on an agent."""
         maximum = self.long_task_allowance(agent) if self.options.short_share else {}
         for name, cap in self.caps(contender.role, agent).items():
             maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
@@ -467,7 +479,8 @@ class Headroom:
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
         if agent.windows and any(not w.role for w in self.in_the_way(contender, agent, stage)):
-            return Part(EMPTY, "booked")  # Maintenance also ends the tasks on reserved resources.
+            # Maintenance also stops tasks on reserved resources, so nothing can be offered.
+            return Part(EMPTY, "booked")
         if not free.has_reserved:
             return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         # A role's own reservations are exempt from all rules.
@@ -495,13 +508,13 @@ class Headroom:
             is_open = self._is_open(contender, agent, stage)
             rest = self.calendar.available(agent.agent_id, free, is_open, held)
             why = why if held else "held"
-            # The memory beside CPUs that are kept would be of no use.
+            # If all free CPUs are withheld, an offer of the remaining memory would be useless.
             is_useless = "cpus" in held and "cpus" not in rest.scalars and stage != "claim"
             if not rest or is_useless:
                 return Part(EMPTY, why)
         code = why if rest is not free else ""
         if self.options.short_share:
-            # What is booked for others counts as taken by long tasks, not as free.
+            # Resources booked for other frameworks count as taken by long tasks, not as free.
             long = self._split_by_duration(agent, rest if stage == "short" else free, stage, rest)
             code = "short-only" if long is not rest else code
             rest, max_task_s = long, self.max_duration_s(stage)
@@ -515,10 +528,11 @@ class Headroom:
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
 
     def in_the_way(self, contender: Contender, agent: AgentRow, stage: Stage) -> list[Window]:
-        """Return the windows that keep resources from the tasks of an offer or a transaction.
+        """Return the reservation and maintenance windows that restrict an offer or a claim.
 
-        An ordinary offer is for tasks of any length. It is also of no use to a framework if the
-        time limits of all its needs reach into a window.
+        A window applies if the tasks could run into it. An ordinary offer is for tasks of any
+        length. If all of the framework's needs have time limits, a window also applies when even
+        the shortest limit reaches into the window.
         """
         ends = [self.now_s + (self.max_duration_s(stage) or math.inf)]
         if stage == "claim":
@@ -529,7 +543,7 @@ class Headroom:
         return list(dict.fromkeys(found))
 
     def has_reservation(self, role: str, agent: AgentRow) -> bool:
-        """Return whether a role has an advance reservation on an agent that is due."""
+        """Return whether the role has an active or imminent advance reservation on the agent."""
         notice_s = self.options.revocation_grace_s
         return bool(agent.windows and windows.open_to(agent, role, self.now_s, notice_s))
 
@@ -540,7 +554,8 @@ class Headroom:
     def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
         if stage == "claim":
             return self.may_claim
-        # A pass puts the guarantees of frameworks with needs first. The others get theirs here.
+        # A pass serves the guarantees of frameworks that declare needs. A framework without needs
+        # gets its guarantee here: it may take any booking for which no task was preempted.
         is_owed = not contender.needs and self.is_owed(contender, agent, stage)
         return _is_unpaid if is_owed else partial(_is_offered_to, contender)
 
@@ -614,7 +629,8 @@ class Headroom:
         for name, cap in caps.items():
             # Beyond its guarantee, the role competes normally in a later stage.
             amount = min(cap.maximum, owed.get(name, cap.maximum))
-            # A claim may take from a reservation what the agent has no more of.
+            # If the agent has no unreserved amount of this resource left, a claim may still take
+            # the resource from a reservation, so a zero cap must not block the claim.
             is_needed = stage != "claim" or name in rest.scalars
             nothing = not amount and name in ESSENTIAL and is_needed
             exhausted = exhausted or nothing

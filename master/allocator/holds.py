@@ -1,7 +1,7 @@
-"""Work out which free resources of an agent are kept from a request, apart from bookings.
+"""Compute which free resources of an agent are withheld for reasons other than bookings.
 
-They are the CPUs of paused tasks, the resources of advance reservations and maintenance, and the
-CPUs and memory that go with free GPUs.
+These *holds* cover the CPUs of paused tasks, the resources of advance reservations and maintenance,
+and the CPUs and memory set aside for free GPUs.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ def paused_tasks(view: ClusterView) -> Sequence[Tenant]:
 
 
 def latest_end_s(task: Tenant) -> float:
-    """Return when a task reaches its time limit if its pause lasts as long as it may."""
+    """Return when a task reaches its time limit, assuming the longest possible pause."""
     if task.paused_since_s is None:
         return task.until_s
     return task.until_s + task.resumes_s - task.paused_since_s
 
 
 def kept_from_cpu_work(contender: Contender, agent: AgentRow, free_gpus: int) -> Quantities:
-    """Return what an agent's free GPUs keep from a framework that may use only the surplus."""
+    """Return the resources set aside for free GPUs, or nothing for a GPU-capable framework."""
     if contender.gpu_capable or not free_gpus:
         return {}
     return kept_for_gpus(agent.total.plain.scalars, free_gpus) | {"gpus": free_gpus}
@@ -47,7 +47,8 @@ class Holds:
         self.lent: dict[str, int] = {}
         for task in paused_tasks(view):
             add(self.lent, {task.agent_id: task.resources.scalars.get("cpus", 0)})
-        # By agent with windows: its tasks and offers, and what has been taken since.
+        # For each agent with windows: its tasks and offers, plus the grants and claims recorded by
+        # `take`.
         self._loads: dict[str, list[windows.Load]] = {}
 
     def may_apply(self, agent: AgentRow) -> bool:
@@ -57,7 +58,7 @@ class Holds:
     def kept(
         self, contender: Contender, agent: AgentRow, in_the_way: Sequence[Window], now_s: float
     ) -> tuple[dict[str, int], str]:
-        """Return what is kept from a framework, with the skip code of the main reason."""
+        """Return the resources withheld from a framework, with the skip code of the main reason."""
         kept, code = {"cpus": self.lent.get(agent.agent_id, 0)}, "held"
         if in_the_way:
             add(kept, windows.kept_by(agent, in_the_way, self._loads_on(agent), now_s))

@@ -48,7 +48,8 @@ def unmet(
             known[need.name] -= cover(number, known[need.name])
     is_outdated = False
     for number, need in enumerate(needs):
-        # If a running task has ended, what is left over belongs to the other running tasks.
+        # If the "running" need is not fully covered, a task has exited since the needs were
+        # declared. The leftover holdings then belong to running tasks, not to waiting needs.
         if not any(pool.values()) or (is_outdated and need.name != _RUNNING):
             break
         cover(number, need.count)
@@ -57,14 +58,14 @@ def unmet(
 
 
 def allows(need: Need, agent: AgentRow) -> bool:
-    """Return whether the agent, hosts and attributes that a need names allow an agent."""
+    """Return whether an agent satisfies a need's placement constraints."""
     if need.agent_id and need.agent_id != agent.agent_id:
         return False
     return need.where is ANYWHERE or need.where.allows(agent.agent_id, agent.host)
 
 
 def allocated(view: ClusterView, framework_id: str, role: str) -> Quantities:
-    """Return what a framework holds in a role without its offers, which may be of no use to it."""
+    """Return a framework's resources in a role, excluding offers, which it may be unable to use."""
     held = view.held(framework_id, role)
     # Views written for 0.1.0 lack this method.
     offered = view.offered_to(framework_id, role) if hasattr(view, "offered_to") else None

@@ -1,4 +1,4 @@
-"""Index what users have held lately, by user and by role."""
+"""Index past resource usage by user and by role."""
 
 from __future__ import annotations
 

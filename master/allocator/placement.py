@@ -16,7 +16,8 @@ def exclusion(
 ) -> str:
     """Return the skip code that keeps all of a framework's work off an agent, or "".
 
-    An agent with GPUs is open to CPU work only `with_surplus`, since an idle one has no surplus.
+    An agent with GPUs is open to CPU work only if `with_surplus` is set. The surplus is the CPUs
+    and memory that are not set aside for free GPUs, so an idle agent has none.
     """
     owners = reservations.owners(agent)
     if owners and not may_use(contender.role, owners):

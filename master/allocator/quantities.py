@@ -38,7 +38,7 @@ def covers(amounts: Quantities, wanted: Quantities) -> bool:
 
 
 def times_in(amounts: Quantities, size: Quantities) -> int:
-    """Return how often a size, which must not be empty, fits into some amounts."""
+    """Return how many times `size` fits into `amounts`. `size` must not be empty."""
     return max(0, min([amounts.get(name, 0) // milli for name, milli in size.items()]))
 
 

@@ -226,7 +226,7 @@ class Quota:
         return found
 
     def has_met(self, role: str, names: Iterable[str]) -> bool:
-        """Return whether the role has all that is guaranteed to it of one of these resources."""
+        """Return whether the role's guarantee is met for at least one of the named resources."""
         chain, owed = self.chain(role), self.owed(role)
         return any(n not in owed and any(n in node.guarantee for node in chain) for n in names)
 

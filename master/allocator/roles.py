@@ -199,7 +199,7 @@ class Role:
         # By framework ID: all subscribers of the role, and those that may receive offers.
         self.members: dict[str, Contender] = {}
         self.contending: dict[str, Contender] = {}
-        # The number of members of each user.
+        # The number of frameworks that each user has in this role.
         self.users: dict[str, int] = {}
         # Number of active contenders in this subtree.
         self.competing = 0

@@ -233,7 +233,7 @@ class DrfSorter:
             return
         scalars = granted.plain.scalars.items()
         frameworks = leaf.group.frameworks or self._frameworks(leaf.group)
-        # The winner is usually the first.
+        # The winner is usually first in the list, which saves the binary search.
         del frameworks[
             0 if frameworks[0] is leaf else bisect_left(frameworks, leaf.key, key=_by_key)
         ]

@@ -33,7 +33,8 @@ def allowance(book: Book, role: str, agent: AgentRow, own: Iterable[Window]) -> 
             limits.overall(room.column, node, others).left - sum(room.held[node.index : node.end])
             for node in nodes
         )
-        # A reservation of only CPUs must not be useless for lack of the memory that goes with them.
+        # A resource that the reservation does not name is capped only by the limits. Otherwise,
+        # reserved CPUs could be unusable for lack of memory.
         found[name] = max(0, min(left, unused.get(name, 0) if name in named else left))
     return found
 
@@ -41,7 +42,7 @@ def allowance(book: Book, role: str, agent: AgentRow, own: Iterable[Window]) -> 
 def floors(
     book: Book, agents: Iterable[AgentRow], now_s: float, notice_s: float
 ) -> tuple[dict[int, dict[str, int]], float]:
-    """Return what is reserved for each leaf of a book, by index, and when that next changes."""
+    """Return the reserved resources by leaf index, and the time at which they next change."""
     found: dict[int, dict[str, int]] = {}
     changes_s = math.inf
     for agent in (each for each in agents if each.agent_id in book.sizes):
@@ -51,7 +52,8 @@ def floors(
             changes_s = min(changes_s, window.end_s if is_due else window.start_s - notice_s)
             if not is_due:
                 continue
-            # A reservation for a branch counts for the leaves that use it.
+            # A reservation for a branch counts first for the leaves that run tasks on the agent.
+            # The unused part counts for the reserving role's leaf.
             left = least(windows.amounts_of(window, agent), counted)
             for (_, role), held in book.holdings.get(agent.agent_id, {}).items():
                 if windows.is_for(window, role):

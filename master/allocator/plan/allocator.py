@@ -81,7 +81,7 @@ class PlanAllocator(Engine):
         self._take_effect(self.state, rebalance=True)
 
     def pause(self, why: str) -> None:
-        """Reclaim nothing for the given reason, or resume if it is empty."""
+        """Suspend reclaim and record the reason, or resume reclaim if `why` is empty."""
         if self.state is not None and self.state.paused != why:
             self.state.paused, self.scheduler.wake_s = why, -math.inf
 
@@ -234,7 +234,7 @@ class PlanAllocator(Engine):
         if is_first and state.is_rebalancing:
             scheduler.notices.give(rebalance.surplus(state, scheduler.units(view, now_s), now_s))
         super()._update_calendar(view, now_s, is_cycle=is_cycle)
-        # If a pass has run, it has just done this.
+        # If a pass has just run, the targets are already up to date.
         self._refresh_targets(view, state, now_s)
         if may_reclaim:
             self._has_new_rules = False

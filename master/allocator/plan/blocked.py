@@ -1,7 +1,7 @@
-"""Remember from whom a plan has withheld free resources, so that they get an offer later.
+"""Track the frameworks that a plan has denied free resources, to offer those again later.
 
-The engine revisits an agent only if it or a framework changes. Under a plan, a task that ends
-elsewhere can also raise what a framework may take there.
+The engine revisits an agent only when the agent or a framework changes. Under a plan, a task that
+exits on one agent can also raise what a framework may take on another agent.
 """
 
 from __future__ import annotations
@@ -20,14 +20,15 @@ class Blocked:
     def __init__(self) -> None:
         # The lowest allowance at which each framework was refused.
         self._allowances: dict[Contender, Quantities] = {}
-        # By resource of which the pools had nothing left, the only leaves that were asked.
+        # For each resource that has run out in the pools, the leaves that were still considered for
+        # offers.
         self._asked: dict[str, set[int]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._asked or self._allowances)
 
     def skip_all_but_owners(self, room: Room) -> set[int]:
-        """Record that only the idle owners of a resource are asked, and return their indexes."""
+        """Record that only leaves below their ownership get offers, and return their indexes."""
         owners, name = room.idle_owners(), room.column.name
         self._asked[name] = owners & self._asked.get(name, owners)
         return owners
@@ -36,7 +37,7 @@ class Blocked:
         self._allowances[contender] = least(allowance, self._allowances.get(contender, allowance))
 
     def lower(self, contenders: Iterable[Contender]) -> None:
-        """Record that an allowance has fallen, so that even a return to its old level is news."""
+        """Reset the frameworks' recorded allowances, so that any new allowance counts as a rise."""
         for contender in contenders:
             if contender in self._allowances:
                 self._allowances[contender] = {}

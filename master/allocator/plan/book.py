@@ -76,10 +76,11 @@ class Book:
         self._shapes: Counter[Size] = Counter()
         self.holdings: dict[str, Mapping[Pair, Quantities]] = {}
         self.held_by: dict[Pair, dict[str, int]] = {}
-        # What is held on each agent that adds no capacity.
+        # The resources held on agents that add no capacity, such as inactive agents.
         self._stranded: dict[str, Quantities] = {}
         self.columns: list[Column] = []
-        # The columns for the hard rules, and what each leaf may reclaim as an owner.
+        # `_bounds` has the columns that the hard rules use. `_claims` has the amount that each leaf
+        # may reclaim as an owner.
         self._bounds: list[Column] = []
         self._claims: list[Sequence[int]] = []
         self.rooms: list[Room] = []
@@ -122,7 +123,8 @@ class Book:
         if agent.active and size.scalars:
             self._shapes[size] += 1
         if self.names is not self._meter.names:
-            # The agent's holdings of a new resource need an account at once.
+            # The agent brings a new kind of resource. Rebuild now, so that the resource has an
+            # account before the agent's holdings are recorded.
             self.names = self._meter.names
             self.rebuild()
         self.is_resized = True
@@ -196,7 +198,7 @@ class Book:
         return [Calculator(self.tree, [column]) for column in columns]
 
     def _new_room(self, dimension: int, held: Sequence[int] | None = None) -> Room:
-        """Apply the hard rules for one resource to some holdings, which default to none."""
+        """Create the hard-rule accounts of one resource. `held` defaults to no holdings."""
         held = held or [0] * len(self.tree.nodes)
         return Room(self.tree, self._sets, self._bounds[dimension], held)
 
@@ -226,7 +228,11 @@ class Book:
         return self.tree.owner is not None and self.tree.owner.contains(leaf)
 
     def tier(self, leaf: Node) -> int:
-        """Rank the book for a leaf: its own hosts, its branches' hosts, unowned agents, others."""
+        """Rank this book in a leaf's order of placement; lower tiers are filled first.
+
+        The leaf's own hosts come first, then its ancestors' hosts, then unowned agents, and finally
+        the hosts of other consumers.
+        """
         owner = self.tree.owner
         return 0 if owner is None else -owner.index if owner.contains(leaf) else 1
 
@@ -250,7 +256,11 @@ class Book:
         return {name: target.total[leaf.index] for name, target in pairs}
 
     def usable_target(self, leaf: Node) -> dict[str, int]:
-        """Return a target for display, without the memory that lacks CPUs or the reverse."""
+        """Return a leaf's target for display, reduced to the part that tasks could use.
+
+        In a plan that counts slots, CPUs and memory are divided separately. The target can
+        therefore include memory without matching CPUs, or the reverse.
+        """
         found, held, index = self.target(leaf), self.held(leaf), leaf.index
         targets = zip(self.names, self.targets, strict=True)
         wants = {n: each.want[index] for n, each in targets if n in ESSENTIAL and each.want[index]}
@@ -282,7 +292,8 @@ class Book:
         for column, target, claims in zip(self.columns, self.targets, self._claims, strict=True):
             owned, own = column.owned[index], target.own[index]
             if own < min(owned, target.want[index]):
-                # The group has shrunk below what is owned, and this leaf's rank comes too late.
+                # The group is now smaller than the total ownership, and the shortage reduces this
+                # leaf's part.
                 found[column.name] = claims[index] * own // owned
             elif claims[index]:
                 found[column.name] = claims[index]
@@ -301,12 +312,15 @@ class Book:
         return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in rooms}
 
     def limits(self, column: Column, leaf: Node) -> dict[int, int]:
-        """Return what the group's other books leave of the limits on a leaf's path, by index."""
+        """Return the limits of a leaf and its capped ancestors, by node index.
+
+        Each limit is reduced by the usage in the group's other books.
+        """
         nodes = leaf, *leaf.capped
         return {node.index: self.tightest_limit(column, node).left for node in nodes}
 
     def tightest_limit(self, column: Column, node: Node) -> Limit:
-        """Return the limit that allows a consumer to hold the least here."""
+        """Return a consumer's most restrictive limit in this book."""
         return tightest(column, node, self.other_rooms(column.name), self.tree.owner)
 
     def other_rooms(self, name: str) -> Others:
@@ -334,7 +348,7 @@ class Book:
         return min(counts, default=UNLIMITED)
 
     def allows_whole(self, leaf: Node, amounts: Quantities) -> bool:
-        """Return whether the first leaf in `order` may take an offer without having it cut."""
+        """Return whether the first leaf in `order` may take all of `amounts`."""
         index = leaf.index
         is_below_target = self._keys[index][0] < IDLE_OWNER
         for room, target in zip(self.rooms, self.targets):  # noqa: B905 (hot path)
@@ -369,7 +383,11 @@ class Book:
         return left
 
     def is_closed(self, agent_id: str, leaf: Node) -> bool:
-        """Return whether an agent has no slots or, in an exclusive group, another consumer."""
+        """Return whether an agent is closed to a leaf.
+
+        An agent is closed if it has no slots, or if its group is exclusive and another consumer
+        uses the agent.
+        """
         if not self.sizes[agent_id].scalars:
             return True
         return self.group.host_choice == "exclusive" and any(
@@ -380,7 +398,10 @@ class Book:
     # --- Holdings --------------------------------------------------------------------------------
 
     def put(self, agent_id: str, held: Mapping[Pair, Quantities], *, is_news: bool = True) -> None:
-        """Replace what is held on an agent. Undoing tentative charges is not news."""
+        """Replace the holdings on an agent.
+
+        Pass `is_news=False` when only undoing tentative charges, which cannot change the targets.
+        """
         before = self.holdings.pop(agent_id, _NO_HOLDINGS)
         if held:
             self.holdings[agent_id] = held
@@ -418,7 +439,7 @@ class Book:
         return self._change(pair, amounts, sign)
 
     def grant(self, agent_id: str, pair: Pair, amounts: Quantities) -> Node:
-        """Charge an offer, and put its leaf behind its equals. Return the leaf."""
+        """Charge an offer, move its leaf behind leaves of equal rank, and return the leaf."""
         leaf = self.charge(agent_id, pair, amounts)
         self._turns[leaf.index] = self._turn = self._turn + 1
         return leaf

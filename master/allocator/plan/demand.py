@@ -16,7 +16,8 @@ from mesos_py.resources import Resources
 
 # How long a decline or a commit counts as evidence.
 EVIDENCE_S: Final = 30.0
-# For this long in each period of EVIDENCE_S, a need's claims may be rejected for their placement.
+# A need's claims may be rejected to steer them to better agents, but only for this long in each
+# period of EVIDENCE_S.
 STEERING_S: Final = 2.0
 
 
@@ -42,9 +43,10 @@ class Evidence:
     Attributes:
         idle: By group, when an idle framework is next polled with an offer.
         task: The mean size of the tasks of its last launch.
-        launched: The tasks that it has launched.
-        proven: Those of them that used reclaimed resources, since it last had its target.
-        lapsed_until_s: Until when nothing is reclaimed for it, because it declined what was.
+        launched: The tasks that the framework has launched.
+        proven: The tasks launched on reclaimed resources since the target was last reached.
+        lapsed_until_s: Until when nothing is reclaimed for the framework, because it declined
+            reclaimed resources.
         steered_s: By need, oldest first, when claims began to be rejected for their placement.
     """
 
@@ -58,7 +60,7 @@ class Evidence:
 
 
 class Demand:
-    """The evidence about all frameworks. It does not depend on the plan, and survives changes."""
+    """The observed demand of all frameworks, which is kept when the plan changes."""
 
     def __init__(self) -> None:
         self._evidence: dict[Contender, Evidence] = {}
@@ -94,7 +96,7 @@ class Demand:
         return self._evidence.get(contender, _NO_EVIDENCE).committing_until_s
 
     def can_use(self, contender: Contender, resources: Resources) -> bool:
-        """Return whether the resources fit one of its needs or, without needs, a recent task."""
+        """Return whether the resources fit a declared need or, without needs, a recent task."""
         scalars = resources.plain.scalars
         if contender.needs:
             return any(covers(scalars, need.resources.scalars) for need in contender.needs)
@@ -103,7 +105,7 @@ class Demand:
     def record_launch(
         self, contender: Contender, tasks: Sequence[Resources], *, is_proof: bool
     ) -> bool:
-        """Record launched tasks. Return whether their size differs from the last."""
+        """Record launched tasks. Return whether their size differs from the previous launch."""
         size = tasks[0].plain.scalars
         if tasks.count(tasks[0]) < len(tasks):
             sizes = [each.plain.scalars for each in tasks]

@@ -37,8 +37,8 @@ def divide(
 ) -> dict[int, int]:
     """Divide an amount in proportion to positive weights, giving nobody more than it needs.
 
-    Leftover units go to those who would have nothing, then to the largest remainders including
-    those of earlier divisions, and on ties to the lowest index.
+    Leftover units go to the entries that would otherwise get nothing, then to the largest
+    remainders including those of earlier divisions, and on ties to the lowest index.
     """
     if sum(needs.values()) <= amount:
         return dict(needs)

@@ -17,7 +17,7 @@ def of_consumer(state: PlanState, path: str) -> tuple[dict[str, int], dict[str, 
     for book in state.books.values():
         index, columns = book.tree.by_path[path].index, book.columns
         if book.in_slots and not book.group.slots:
-            # Of a slot, only the resources that define it are shown.
+            # Report only the resources that define a slot.
             columns = [each for each in columns if each.name in (book.group.slot or DEFAULT_SLOT)]
         add(owned, {each.name: each.owned[index] for each in columns})
         has_agents = any(each.sizes for each in (book, *book.siblings))

@@ -15,7 +15,7 @@ from mesos_py.resources import Resources
 
 
 class PlanGate(Gate):
-    """A `Gate` that also keeps claims from racing past the offers of a plan.
+    """A `Gate` that also keeps claims from bypassing a plan's order of offers.
 
     Frameworks with needs have bookings. For those without, a claim may exceed its consumer's target
     only on an agent that no hungry consumer below its target could use. Claims for a named need
@@ -43,10 +43,11 @@ class PlanGate(Gate):
         return Skip("plan", text, agent_id)
 
     def _fills_first(self, book: Book, leaf: Node, resources: Resources) -> Book | None:
-        """Return a book with room that comes first for a claim, such as the leaf's own hosts.
+        """Return a preferred book that has room for the claim, such as the leaf's own hosts.
 
-        A framework cannot see who owns a host, and commits a new need before it has bookings. A
-        rejection makes it wait for them. Rejections soon stop, in case it cannot use that room.
+        A framework cannot see who owns a host, and commits a new need before the need has bookings.
+        Rejecting the claim makes the framework wait for its bookings. Rejections stop after a short
+        time, in case the framework cannot use the preferred hosts.
         """
         if not (book.siblings and self._need_name) or resources.has_reserved:
             return None

@@ -2,8 +2,9 @@
 
 The targets of one book depend on where tasks happen to run, and waiting work counts in every book.
 Suppose that `a` fills a borrowed host, `b` fills an unowned agent of the same size, and both want
-more. Each is below its target in the other's book, but preempting would only swap their places.
-A task is therefore preempted for a share only if the shares of the whole group allow that too.
+more. Each consumer is below its target in the other's book, but preempting would only swap their
+places. A task is therefore preempted for a share only if the shares of the whole group allow that
+too.
 """
 
 from __future__ import annotations
@@ -40,9 +41,10 @@ class GroupShares:
                 node.protected = _Protected(self, node, elsewhere)
 
     def covers(self, wait: Wait, level: int, *, rounds_up: bool) -> bool:
-        """Return whether the group's shares cover one more task, from a level of its path down.
+        """Return whether the group's shares cover one more task of a need.
 
-        If the task `rounds_up`, a part of it is enough.
+        The check covers the need's path in the share tree from `level` downwards. With `rounds_up`,
+        the shares only have to cover a part of the task.
         """
         pair = wait.contender.pair
         path = self._tree.path(*pair)
@@ -155,7 +157,10 @@ class GroupShares:
 
 
 class _Protected(Mapping[str, int]):
-    """What a node may keep in one book. It grows as the pass takes victims in the other books."""
+    """A node's protected share in one book.
+
+    The share grows as the pass preempts the node's tasks in the group's other books.
+    """
 
     def __init__(self, group: GroupShares, node: Node, elsewhere: Sequence[Node]) -> None:
         self._group = group

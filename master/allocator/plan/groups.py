@@ -17,7 +17,7 @@ Vector: TypeAlias = tuple[int, ...]
 
 DEFAULT_SLOT: Final = {"cpus": MILLI}
 MAX_SLOTS_PER_AGENT: Final = 1_000_000
-# An agent's slots divide these evenly, unless the slot's size names them.
+# These resources are split evenly among an agent's slots, unless the slot size specifies them.
 _ALWAYS_METERED: Final = ("cpus", "mem", "gpus")
 
 
@@ -68,7 +68,7 @@ class HostOwners:
         return next(self.matching(agent), "")
 
     def missing(self, agents: Collection[AgentRow]) -> Iterator[tuple[str, list[str]]]:
-        """Yield each owner that lacks hosts among some agents, with the names of those hosts.
+        """Yield each owner whose hosts are missing from `agents`, with the missing host names.
 
         The list is empty if the owner has a condition that none of the agents meets.
         """
@@ -84,7 +84,7 @@ class HostOwners:
 
 
 class Meter:
-    """The source of the sizes of a group's agents. Equal agents get the same `Size` object.
+    """A cache of the sizes of a group's agents. Equal agents share one `Size` object.
 
     Attributes:
         names: The resources that the plan counts on the agents measured so far.
@@ -97,7 +97,7 @@ class Meter:
         self._sizes: dict[tuple[Resources, float], Size] = {}
 
     def measure(self, agent: AgentRow) -> Size:
-        """Return an agent's size. What is left beyond its whole slots does not count."""
+        """Return an agent's size, excluding any remainder that does not fill a whole slot."""
         value = self._group.slots.evaluate(_properties(agent)) if self._group.slots else 0
         key = agent.total.plain, value if isinstance(value, (int, float)) and value >= 1 else 0
         size = self._sizes.get(key)

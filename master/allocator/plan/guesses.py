@@ -1,8 +1,9 @@
 """Infer the demand of frameworks that do not declare needs, and decide how much to reclaim for it.
 
-Inferred demand may be wrong, so such a framework must prove it. The first step is a quarter of what
-its consumer owns, or one task beyond that. Each task that it launches on reclaimed resources adds
-one more, which doubles the step.
+Inferred demand may be wrong, so such a framework gets resources in growing steps. The first step
+reclaims a quarter of what the consumer owns, or one task if the consumer already holds all that it
+owns. Each task launched on reclaimed resources adds one task to the next step, so a fully used step
+doubles.
 """
 
 from __future__ import annotations
@@ -23,14 +24,14 @@ from mesos_py.allocation import Grant, Need
 from mesos_py.resources import Resources
 
 FIRST_STEP_DIVISOR: Final = 4
-# A framework that uses this part of a resource in an offer probably wants more.
+# A framework that uses at least this fraction of a resource in an offer probably wants more.
 HUNGRY_USE: Final = 0.9
 # The delay between the cycle that finds a guess and the first pass for it.
 _FIRST_PASS_S: Final = 0.01
 
 
 class Guesser:
-    """The source of `Scheduler.guesses`, which it revises at most once per round.
+    """The updater of `Scheduler.guesses`. Guesses are revised at most once per round.
 
     Attributes:
         wake_s: When a cycle should run to revise the guesses.
@@ -42,7 +43,7 @@ class Guesser:
         self.wake_s = math.inf
 
     def hurry(self, contender: Contender) -> None:
-        """Revise the guesses before the next pass, if there is one for this framework."""
+        """Revise the guesses before the next pass, if this framework has a guess."""
         if contender in self._scheduler.guesses:
             self._due_s = self.wake_s = -math.inf
 
@@ -52,7 +53,7 @@ class Guesser:
             self._update(state, now_s, now_s)
 
     def after_cycle(self, state: PlanState, now_s: float) -> None:
-        """Look for the deficits that free resources have not covered."""
+        """Revise the guesses if consumers are still below their targets after a cycle."""
         self.wake_s = math.inf
         if self._scheduler.victim_policy is None or state.plan.rules.reclaim_on != "hungry":
             return
@@ -112,7 +113,7 @@ class Guesser:
     def declined(
         self, state: PlanState, book: Book, contender: Contender, offer: Grant, now_s: float
     ) -> bool:
-        """Learn from an offer on which nothing was launched. Return whether it may want more."""
+        """Record an unused offer. Return whether the framework may still want more."""
         if (wait := self._paid_for(contender, offer.agent_id)) is not None:
             state.demand.forget_proof(contender)
             state.demand.of(contender).lapsed_until_s = now_s + LAPSE_S
@@ -143,9 +144,10 @@ class Guesser:
 def guesses(
     state: PlanState, paid: Mapping[Contender, int], now_s: float, *, is_unlimited: bool
 ) -> dict[Contender, Guess]:
-    """Return a need for each hungry framework whose consumer lacks at least one of its tasks.
+    """Infer a need for each hungry framework whose consumer is short of at least one task.
 
-    `paid` is what is already being reclaimed for each. If `is_unlimited`, the need is all it lacks.
+    `paid` is the number of tasks for which resources are already being reclaimed, by framework.
+    With `is_unlimited`, a need covers the consumer's whole deficit instead of one step.
     """
     found: dict[Contender, Guess] = {}
     if state.plan.rules.reclaim_on != "hungry":
@@ -170,18 +172,23 @@ def guesses(
 
 
 def _step(book: Book, leaf: Node, size: Quantities, proven: int | None) -> int:
-    """Return how many tasks to reclaim next after `proven` were used, or all if that is None."""
+    """Return the number of tasks to reclaim resources for in the next step.
+
+    `proven` counts the tasks that the framework has launched on reclaimed resources. If `proven` is
+    None, the step covers the leaf's whole deficit.
+    """
     owned, held = book.guarantee(leaf), book.held(leaf)
     as_owner = _tasks_in({name: milli - held[name] for name, milli in owned.items()}, size)
     lacking = _tasks_in(book.deficit(leaf), size)
     if proven is None:
         return max(as_owner, lacking)
     if as_owner:
-        # A guess goes beyond the ownership only after what is owned has been used.
+        # Reclaim beyond the ownership only after the consumer uses all that it owns.
         first = math.ceil(_tasks_in(owned, size) / FIRST_STEP_DIVISOR)
         return min(first + proven, as_owner)
     if lacking and any(held.values()):
-        # No pass would reclaim what only the rounding of the target assigns.
+        # Use the unrounded target, because a pass does not reclaim the part that comes only from
+        # rounding up.
         exact = {name: milli - held[name] for name, milli in book.exact_target(leaf).items()}
         lacking = min(lacking, _tasks_in(exact, size))
     return min(1 + proven, lacking)

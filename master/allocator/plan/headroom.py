@@ -37,7 +37,8 @@ from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 _BLOCKED: Final = Part(EMPTY, "plan")
 _PLAN_STAGES: Final = ("poll", "target")
 _PROCESSORS: Final = ("cpus", "gpus")
-# Sort the leaves of a few candidates directly if the order is this many times longer.
+# If the full order is this many times longer than the list of candidates, sort the candidates'
+# leaves directly.
 _SPARSE: Final = 8
 
 
@@ -75,7 +76,8 @@ class PlanHeadroom(Headroom):
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
         self._loans = Loans(self.holds.lent)
-        # By book and framework, the last agent that had room, and the agents still to examine.
+        # The progress of `has_room` by book and framework: the last agent that had room, and the
+        # agents still to examine.
         self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
         if self.has_plan and self.state.touched:
             self.state.sync(view)
@@ -146,7 +148,8 @@ class PlanHeadroom(Headroom):
         if book.in_slots and not agent.total.has_reserved:
             free = self._view.free(agent.agent_id).scalars
             if "cpus" in book.sizes[agent.agent_id].scalars and free.keys().isdisjoint(_PROCESSORS):
-                # An offer of the memory beside busy CPUs would count as slots, and be of no use.
+                # All CPUs are busy. An offer of the leftover memory would be useless, yet count as
+                # slots.
                 return ()
         if stage == "poll":
             polled = self.polled[book.group.name]
@@ -158,13 +161,14 @@ class PlanHeadroom(Headroom):
         order = book.order()
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
-        # Reserved CPUs and those of paused tasks are not what the pools have left.
+        # Skip this shortcut if there are windows or paused tasks, whose CPUs may be usable even
+        # when the pools are empty.
         for room in () if agent.windows or self._loans else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
                 continue
             if book.vacant(agent.agent_id, name) > 0:
-                # What is free belongs to owners, so nobody else needs to be asked.
+                # The pools are empty, so only owners can take the free resources.
                 owners = self.blocked[book.name].skip_all_but_owners(room)
                 return [key for key in order if key[-1] in owners]
         return order
@@ -279,7 +283,7 @@ class PlanHeadroom(Headroom):
     def _cut_to_goal(
         self, book: Book, contender: Contender, stage: Stage, most: dict[str, int], free: Quantities
     ) -> None:
-        """Reduce an allowance to what the leaf lacks of its target, or of the size of a poll."""
+        """Cap `most` in place, so that the leaf stays within its target or its poll size."""
         leaf = book.leaf(contender.role)
         goal = _poll_size(book, contender) if stage == "poll" else book.target(leaf)
         for name, held in book.held(leaf).items():
@@ -291,7 +295,8 @@ class PlanHeadroom(Headroom):
             self._end_poll(book, contender)
         if not 0 < fraction < 1:
             return
-        # Leave the next framework its proportion of the other resources.
+        # Reduce the other resources in proportion, so that the next framework can use the rest of
+        # the agent.
         task = self.state.demand.task_size(contender)
         tasks = max(1, most.get("cpus", 0) // task["cpus"]) if "cpus" in task else 1
         for name in free.keys() - {"cpus"}:
@@ -330,9 +335,11 @@ class PlanHeadroom(Headroom):
         preference = book.preference(leaf)
         for other in self.state.books.values():
             if other.hosts and other.preference(leaf) < preference:
-                # A pass reclaims there for such an owner, and books another group if it cannot.
+                # A pass reclaims this owner's resources in the preferred book, and books another
+                # group only if that fails.
                 is_reclaiming = reclaims and other.key(leaf.index)[0] == OWN
-                # A decline counts for a whole group, so it does not rank the group's books.
+                # A decline applies to a whole group, so ignore it when comparing two books of one
+                # group.
                 is_idle = other.group is not book.group and self.state.demand.is_idle(
                     contender, other.group.name
                 )
@@ -345,7 +352,8 @@ class PlanHeadroom(Headroom):
     def _has_offers_enough(self, book: Book, contender: Contender) -> bool:
         """Return whether a framework uses a book, and already has offers for its waiting tasks.
 
-        With offers from a less preferred book as well, it might choose those.
+        With offers from a less preferred book as well, the framework might launch its tasks there
+        instead.
         """
         needs, pair = contender.needs, contender.pair
         if not needs or pair not in book.held_by:
@@ -362,7 +370,10 @@ class PlanHeadroom(Headroom):
         return any(counted.values()) and covers(offered, counted)
 
     def has_room(self, book: Book, contender: Contender, need: Need | None = None) -> bool:
-        """Return whether a book has room for a need, by default the framework's last or a guess."""
+        """Return whether a book has room for one task of a need.
+
+        The default is the framework's last declared need or, if it has none, a guessed task size.
+        """
         if need is None:
             guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
             need = contender.needs[-1] if contender.needs else guess
@@ -389,7 +400,8 @@ class PlanHeadroom(Headroom):
         if self.holds.may_apply(agent):
             in_the_way = self.in_the_way(contender, agent, "long")
             kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
-            # The CPUs of paused tasks are kept too, but they are not vacant in the first place.
+            # `kept` includes the CPUs of paused tasks, which `vacant` already excludes. Do not
+            # subtract them twice.
             add(kept, {"cpus": self.holds.lent.get(agent_id, 0)}, -1)
             vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
         return (

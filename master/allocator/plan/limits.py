@@ -18,7 +18,7 @@ Others: TypeAlias = Sequence[tuple[Node | None, Room]]
 
 
 class Limit(NamedTuple):
-    """A limit of one resource: its setting, its value, and what the other books leave of it."""
+    """A limit on one resource: the setting's name, its value, and the part left for this book."""
 
     key: str
     value: int
@@ -32,11 +32,12 @@ def overall(column: Column, node: Node, others: Others) -> Limit:
 
 
 def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> Limit:
-    """Return the limit that allows a consumer to hold the least in the book of an `owner`."""
+    """Return a consumer's most restrictive limit in the book of `owner`'s hosts."""
     index, found = node.index, overall(column, node, others)
     if owner is None:
         return found
-    # All that is held on a branch's hosts is shared, and on another leaf's hosts it is borrowed.
+    # Resources held on a branch's hosts count as shared. Resources held on another leaf's hosts
+    # count as borrowed.
     alike = [
         room
         for each, room in others
@@ -57,7 +58,8 @@ def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> 
 def _counted(owner: Node | None, room: Room, node: Node) -> int:
     """Return what one book counts against a consumer's `limit`."""
     if owner is not None and not owner.children and node.index < owner.index < node.end:
-        # The leaf could not reclaim its hosts if its siblings had used up the branch's limit.
+        # Count a leaf's own hosts in full, even while idle. Otherwise its siblings could use up the
+        # branch's limit, and the leaf could not reclaim its hosts.
         return room.column.capacity
     return room.used(node)
 

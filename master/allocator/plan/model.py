@@ -61,7 +61,7 @@ class Amount:
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """The hosts that a consumer owns: those with these lowercase names, or those that match."""
+    """The hosts that a consumer owns, selected by lowercase name or by a condition."""
 
     names: frozenset[str] = frozenset()
     where: Expression | None = None

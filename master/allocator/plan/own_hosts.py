@@ -1,7 +1,7 @@
 """Find the waiting tasks that fit on the hosts of their own consumer.
 
-Such a task can always get its place there. It therefore does not count as demand anywhere else,
-and no task on another host is preempted for it.
+Such a task can always be placed on those hosts. The task therefore does not count as demand
+anywhere else, and no task on another host is preempted for it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from mesos_py.victims import OFF
 class OwnHosts:
     """The room that one leaf has on its hosts, including the room that it may reclaim there.
 
-    In doubt, a task does not count as fitting. It then competes for the other agents as well.
+    The estimate is conservative. A task that is not certain to fit competes for the other agents as
+    well.
     """
 
     def __init__(
@@ -37,7 +38,7 @@ class OwnHosts:
         self._unused: set[str] = set()
 
     def fit(self, waits: Sequence[Wait]) -> dict[Wait, int]:
-        """Return how many tasks of each wait fit, leaving out the waits of which none do."""
+        """Return how many tasks of each waiting need fit. Needs with no fit are omitted."""
         found: dict[Wait, int] = {}
         exhausted: set[Hashable] = set()
         too_large: list[Wait] = []
@@ -53,7 +54,8 @@ class OwnHosts:
                 too_large.append(wait)
             if count < wait.count:
                 exhausted.add(key)
-        # A gang that also needs other agents may wait for long, so it gets only what is left.
+        # A gang that also needs other agents may wait a long time, so it gets only the room that
+        # the other needs leave.
         for wait in too_large:
             if count := self._take(wait, at_least=1):
                 found[wait] = count
@@ -81,7 +83,8 @@ class OwnHosts:
             return 0
         need, count = wait.need, times_in(self._room(book, agent), wait.size)
         if need.resources.ranges or need.resources.sets:
-            # The leaf's other tasks may hold the ports or devices that the need names.
+            # The leaf's other tasks may hold the ports or devices that the need names, so count
+            # only unused agents.
             return min(count, agent.agent_id in self._unused)
         if need.per_agent:
             held = book.holdings.get(agent.agent_id, {}).get(wait.contender.pair, {})
@@ -95,7 +98,7 @@ class OwnHosts:
         return bool(windows.in_the_way(agent, wait.contender.role, ends_s, self._now_s))
 
     def _room(self, book: Book, agent: AgentRow) -> Quantities:
-        """Return an agent's resources without those that the leaf cannot get by reclaiming."""
+        """Return the resources of an agent that are free or that the leaf could reclaim."""
         agent_id = agent.agent_id
         if agent_id in self._rooms:
             return self._rooms[agent_id]

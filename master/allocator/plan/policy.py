@@ -66,7 +66,8 @@ class PlanPolicy(Retargeting):
             leaf = book.tree.by_path[node.key.consumer]
             node.guarantee = book.guarantee(leaf)
             if leaf in owners:
-                # What it owns here is reclaimed only for the tasks that its hosts cannot hold.
+                # The leaf's ownership in this book applies only to tasks that do not fit on its own
+                # hosts.
                 node.guarantee = {n: min(m, node.want.get(n, 0)) for n, m in node.guarantee.items()}
             # A leaf gets all that it wants of the resources that the plan does not count.
             shares.divide(node, node.want | book.target(leaf))
@@ -91,7 +92,8 @@ class PlanPolicy(Retargeting):
         if node.key.kind == "consumer":
             index = self.books[0].tree.by_path[node.key.consumer].index
             keys = [(book.key(index)[:3], book.owner) for book in self.books]
-            # Holding nothing on the hosts of other consumers earns a leaf no better position.
+            # On owned hosts, a leaf's key counts only while the leaf is below its target there.
+            # Merely holding nothing on those hosts must not improve its position.
             counted = [key for key, owner in keys if not owner or key[0] < IDLE_OWNER]
             return min(counted) if counted else max(key for key, _ in keys)
         if len(self.pools) == 1:
@@ -118,7 +120,9 @@ class PlanPolicy(Retargeting):
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
         if wait.is_guess and self.is_served_at_home(self._book(pool), wait):
-            return math.inf  # Inferred demand counts everywhere, but its own hosts come first.
+            # Inferred demand counts in every book, but the consumer must reclaim its own hosts
+            # first.
+            return math.inf
         if self.is_preview:
             return -math.inf
         delay_s = 0.0 if is_guaranteed and self.reclaims_first else self._rules.reclaim_delay
@@ -136,14 +140,18 @@ class PlanPolicy(Retargeting):
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):
             return False
-        # The first answer stands, so that a reclaim that has begun goes on to the target.
+        # Check the deadband once per pass, so that a reclaim that has begun continues up to the
+        # target.
         key = pool.name, wait
         if key not in self._beyond_deadband:
             self._beyond_deadband[key] = self._is_beyond_deadband(pool, wait)
         return self._beyond_deadband[key]
 
     def _is_only_rounded_up(self, pool: Pool, wait: Wait) -> bool:
-        """Return whether a task, other than its consumer's first, fits only a rounded target."""
+        """Return whether a task fits its consumer's target only because of rounding.
+
+        The result is always false for the consumer's first task.
+        """
         book, held = self._book(pool), pool.shares.path(*wait.contender.pair)[0].held
         if not any(held.values()):
             return False
@@ -216,7 +224,7 @@ class PlanPolicy(Retargeting):
 
 
 def _level(pool: Pool, wait: Wait, rival: Node) -> int:
-    """Return the level of a need's path at which a rival node is its sibling."""
+    """Return the index of the node on a need's share-tree path that is a sibling of `rival`."""
     if rival.key.kind == "consumer":
         return 0
     path = pool.shares.path(*wait.contender.pair)

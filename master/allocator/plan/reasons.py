@@ -29,18 +29,18 @@ def amount_text(book: Book, amounts: Quantities) -> str:
 
 
 def framework_text(contender: Contender) -> str:
-    """Name a framework in the form that is masked for other tenants."""
+    """Format a framework's name so that it can be redacted for other tenants."""
     return f"framework {contender.name!r} ({contender.framework_id})"
 
 
 def place(book: Book) -> str:
-    """Say which agents a book covers. The owner is named in the form that is masked for others."""
+    """Describe which agents a book covers, naming the owner in a form that can be redacted."""
     group = f"in group {book.group.name!r}"
     return f"on the hosts of {_owner(book)} {group}" if book.owner else group
 
 
 def prefers(book: Book, other: Book, leaf: Node) -> str:
-    """Say why a leaf gets no offer in a book while another book has room."""
+    """Explain why a leaf gets no offer in a book while another book has room."""
     if other.tier(leaf) == book.tier(leaf):
         return f"prefers group {other.group.name!r}, which has room"
     if other.is_home(leaf):
@@ -154,7 +154,10 @@ def _limit_reached(
 
 
 def _why_not_lent(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
-    """Say why a leaf gets no more of the hosts of another leaf, or return "" for other books."""
+    """Explain why a leaf cannot borrow more of another leaf's hosts.
+
+    Returns "" if the book's hosts are not owned by a leaf.
+    """
     if book.tree.owner is None or book.tree.owner.children:
         return ""
     if not book.tree.lenders:

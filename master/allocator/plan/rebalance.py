@@ -19,8 +19,9 @@ from master.allocator.scheduler.units import Unit, Units
 
 
 def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
-    """Yield notices for the cheapest units that bring each such leaf within the hard rules."""
-    # The books of a group share their limits, so each book must see what the others have cut.
+    """Yield notices for the cheapest units that each leaf with `rebalance` must give up."""
+    # The books of a group share their limits, so each book must see the tasks already reclaimed in
+    # the other books.
     remaining, taken = state.copy(), set[Unit]()
     for book in remaining.books.values():
         for agent in (each for each in remaining.agents_in(book) if each.windows):

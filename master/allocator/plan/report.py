@@ -1,4 +1,4 @@
-"""Say why the consumers of a plan do not get more, for `plan status` and `explain`."""
+"""Explain why the consumers of a plan do not get more, for `plan status` and `explain`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_NEEDS: Final = 3
 
 
 class Report:
-    """A snapshot of a plan's accounts. The pass behind its reasons runs on demand."""
+    """A snapshot of a plan's accounts, with a lazily run pass that explains why needs wait."""
 
     def __init__(
         self, state: PlanState, run_pass: Callable[[], Pass], waits: Iterable[Wait], now_s: float

@@ -107,7 +107,7 @@ class Room:
             self._pooled[branch.index] += pooled
 
     def with_more(self, amount: int) -> Room:
-        """Return a view, only for reading, in which the pools and the lenders have more left."""
+        """Return a read-only copy in which the pools and lenders have `amount` more available."""
         made = copy.copy(self)
         made.slack = [each + amount for each in self.slack]
         made._loan_slack = [each + amount for each in self._loan_slack]
@@ -126,7 +126,7 @@ class Room:
         return {index for index in self._owners if self.held[index] < self.column.owned[index]}
 
     def allows(self, leaf: Node, amount: int) -> bool:
-        """Return whether a leaf may take an amount. Without limits, that is usually quick."""
+        """Return whether a leaf may take an amount, with a fast path for plans without limits."""
         return (self._is_unlimited and amount <= min(self.slack)) or amount <= self.available(leaf)
 
     def available(self, leaf: Node, limits: Mapping[int, int] | None = None) -> int:

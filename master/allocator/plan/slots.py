@@ -41,7 +41,8 @@ class Slots:
             total = sum(shape.scalars.get(name, 0) * agents for shape, agents in shapes.items())
             self._least[name], self._most[name] = min(amounts), max(amounts)
             self.mean[name] = Fraction(total, self.count) if self.count else amounts[0]
-        # A resource that is equal in all slots counts them exactly, so the others can be generous.
+        # If one resource has the same amount in every slot, that resource gives an exact slot
+        # count. The other resources can then use their largest amount per slot.
         is_counted = any(0 < self._least[name] == most for name, most in self._most.items())
         self.size = self._most if is_counted else self.mean
 
@@ -64,11 +65,12 @@ class Slots:
         )
 
     def for_hard_rules(self, column: Column, slots: Column) -> Column:
-        """Loosen a result of `for_targets` as far as the group's slots differ."""
+        """Relax a result of `for_targets` to allow for the group's different slot sizes."""
         least, most = self._least[column.name], self._most[column.name]
         if least == most:
             return column
-        # What owned and borrowed slots have beyond the smallest slot comes from the pools.
+        # If an owned or borrowed slot is larger than the smallest slot, the difference comes from
+        # the pools, so raise the share limit by that much.
         outside = [owned + borrow for owned, borrow in zip(slots.owned, slots.borrow, strict=True)]
         pooled = zip(convert(slots.share_limit, most), convert(outside, most - least), strict=True)
         return Column(

@@ -18,12 +18,12 @@ from master.allocator.roles import Contender
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import AgentRow, ClusterView
 
-# Outside of passes, plans with more nodes recompute their targets at most once per
-# REFRESH_S_PER_NODE times their size. Hard rules are always enforced exactly.
+# Outside of passes, plans with more than SMALL_PLAN_NODES nodes recompute their targets at most
+# once per REFRESH_S_PER_NODE times their size. Hard rules are always enforced exactly.
 SMALL_PLAN_NODES: Final = 100
 REFRESH_S_PER_NODE: Final = 0.001
-# If only holdings have changed, they wait this many times longer. Stale targets then only affect
-# the order in which free resources are offered.
+# If only holdings have changed, the recomputation waits this many times longer. Stale targets then
+# only affect the order in which free resources are offered.
 DRIFT_FACTOR: Final = 30
 
 
@@ -63,7 +63,7 @@ class PlanState:
         self.paused = ""
         self.expiry_s = math.inf
         self._agents = agents
-        # The agents as they were when they were placed.
+        # Each agent's row at the time when the agent was assigned to its book.
         self._rows: dict[str, AgentRow] = {}
         size = len(self.default_book.tree.nodes) * len(owners)
         self.refresh_s = 0.0
@@ -126,7 +126,7 @@ class PlanState:
         return (contender for members in self.members.values() for contender in members)
 
     def guessed_size(self, book: Book, contender: Contender) -> dict[str, int]:
-        """Guess the next task of a framework without needs: like its last ones, or one slot."""
+        """Guess a framework's next task size from its recent tasks, defaulting to one slot."""
         size = dict(self.demand.task_size(contender) or book.slot)
         if not contender.gpu_capable:
             size.pop("gpus", None)

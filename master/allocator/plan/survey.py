@@ -39,7 +39,9 @@ def agents_of(book: Book, reach: Reach) -> Mask:
 
 
 class Retargeting(Policy):
-    """The part of a plan's policy that offers need too. Creating it recomputes the targets.
+    """The part of a plan's policy that is shared by passes and offers.
+
+    Creating an instance recomputes the targets.
 
     Attributes:
         at_home: By wait, the number of its tasks that fit on the hosts of its consumer.
@@ -116,11 +118,11 @@ class Retargeting(Policy):
         return found
 
     def is_served_at_home(self, book: Book, wait: Wait) -> bool:
-        """Return whether some tasks of a wait fit on their consumer's hosts, outside a book."""
+        """Return whether some of a need's tasks fit on their consumer's hosts in another book."""
         return wait in self.at_home and book.owner != book.leaf(wait.contender.role).path
 
     def declared_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
-        """Return all waiting work that can run on some agents, even if it fits at home."""
+        """Return all waiting work that can run on `agents`, even if it fits on owned hosts."""
         return self._waiting_wants(agents, holdings)
 
     def _wants_in(self, survey: Survey) -> list[Want]:
@@ -209,7 +211,7 @@ class Survey:
     def _everything(
         self, contender: Contender, size: Quantities, task: Quantities
     ) -> tuple[Mask, Quantities]:
-        """Return the agents that a framework can use, and more tasks than those could hold."""
+        """Return the agents that a framework can use, and a demand just above their capacity."""
         reach = self._policy.reach
         mask = reach.of_contender(contender) & self.agents
         if task:
@@ -264,7 +266,11 @@ class Survey:
         book.retarget(self._demand(), self._unbounded, tuple(grains), first, floors)
 
     def _demand(self) -> Mapping[int, Quantities]:
-        """Return the demand of each leaf. Only confined work and role limits need the tree."""
+        """Return the demand of each leaf.
+
+        The share tree is built only if some work is confined to a subset of the agents, or a role
+        has a limit.
+        """
         book, found = self.book, dict[int, dict[str, int]]()
         is_confined = any(want.agents != self.agents for want in self.wants)
         if is_confined or any(role.policy.limit for role in self._policy.roster.roles.values()):

@@ -81,7 +81,7 @@ class Calculator:
     ) -> list[Target]:
         """Compute the targets, but set aside the floor of each leaf that would get less.
 
-        A floor is set aside even as far as its leaf does not want it.
+        The whole floor is set aside, even if the leaf's demand is lower.
         """
         targets = self.compute(wants, grain, first)
         raised = [
@@ -94,7 +94,8 @@ class Calculator:
         for column, want, each in zip(self._columns, others, raised, strict=True):
             left = column.capacity
             for index, floor in each.items():
-                # The leaf's own units come first, so they are neither lent nor set aside twice.
+                # The leaf's owned units count towards its floor first, so that they are neither
+                # lent nor set aside twice.
                 want[index] = min(floor, column.owned[index])
                 left -= floor - want[index]
             columns.append(replace(column, capacity=max(0, left)))
@@ -110,7 +111,7 @@ class Calculator:
     def _unplanned_floor(self, wants: Sequence[Sequence[int]], first: Sequence[int]) -> list[int]:
         """Return one task for the unplanned roles, if it is within an equal share of the group.
 
-        Their ratio alone would give them nothing in a small group.
+        The share ratio alone would give the unplanned roles nothing in a small group.
         """
         if not any(want[self._unplanned] for want in wants):
             return []
@@ -127,7 +128,7 @@ class Calculator:
         rounding: Rounding,
         lacking: Sequence[int],
     ) -> Table:
-        """Divide a supply, after serving what the unplanned roles lack of their floor."""
+        """Divide a supply, first bringing the unplanned roles up to their floor of one task."""
         index = self._unplanned
         if not lacking or not any(index in each for each in needs):
             return divider.fill(node, supply, needs, rounding)

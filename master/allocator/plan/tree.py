@@ -124,7 +124,7 @@ class Tree:
         return [self._column(*each, hosts) for each in sizes]
 
     def owning_all(self, capacity: int) -> list[int]:
-        """Return what each node owns of owned hosts with this capacity."""
+        """Return each node's ownership of the hosts: `capacity` for the owner's path, else 0."""
         return [capacity if node.settings.owned else 0 for node in self.nodes]
 
     def priority_of(self, node: Node) -> int:

@@ -19,15 +19,15 @@ from mesos_py.resources.vector import EMPTY
 
 
 class State(Enum):
-    """What a booking waits for."""
+    """The state of a booking's resources."""
 
-    # Nothing: its framework can use the resources now.
+    # The framework can use the resources now.
     READY = auto()
-    # Preempted tasks that have yet to exit, here or on another agent of its gang.
+    # Waiting for preempted tasks to exit, on this agent or on another agent of the gang.
     FREEING = auto()
-    # Running tasks that are left to end by themselves.
+    # Waiting for running tasks to finish without being preempted.
     FUTURE = auto()
-    # The offers, which may first go to a framework that has no waiting need.
+    # Left to ordinary offers, which may first go to a framework that has no waiting need.
     OPEN = auto()
 
 
@@ -38,13 +38,13 @@ class Booking:
     Attributes:
         kept: What is withheld from the agent's free resources. Ending tasks supply the rest.
         charged: What counts against limits and guarantees as if the framework held it.
-        start_s: When a future booking starts. Tasks that end by then may use what it keeps.
+        start_s: When a future booking starts. Tasks that end by then may use the kept resources.
         is_certain: Whether time limits guarantee `start_s`, which is otherwise an estimate.
         slack: What the agent will have left over at `start_s`.
         is_firm: Whether tasks were preempted or resources were collected for the booking.
-        is_backfill: Whether it uses resources of a future booking, so its time limit is binding.
+        is_backfill: Whether the tasks use a future booking's resources and must end in time.
             The same holds for the resources of a window, and for borrowed CPUs.
-        is_borrowing: Whether it uses the CPUs of paused tasks.
+        is_borrowing: Whether the tasks use the CPUs of paused tasks.
         is_offerable: Whether the booking is ready, and no other framework has offers in its way.
         closed_to: For an open booking, the frameworks whose needs the pass has put in order.
     """
@@ -69,7 +69,7 @@ class Booking:
         return self.wait.contender
 
     def is_for(self, contender: Contender, need_name: str = "") -> bool:
-        """Return whether the booking is a framework's, and for the named need if there is one."""
+        """Return whether the booking belongs to the framework and, if given, the named need."""
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
 
     def is_left_to(self, contender: Contender) -> bool:
@@ -107,8 +107,8 @@ class Calendar:
     ) -> Resources:
         """Return the part of `free` that a request may take, or EMPTY if no scalar remains.
 
-        `held` is what `Holds` keep from the request. A pass has already applied them to the
-        request's ready bookings, so they are taken from the rest.
+        `held` is the amount that `Holds` withholds from the request. A pass has already applied the
+        holds to the request's ready bookings, so `held` is deducted only from the other resources.
         """
         left, withheld, unplaced = free.scalars, dict[str, int](), dict[str, int]()
         for booking in self.on(agent_id):
@@ -125,12 +125,12 @@ class Calendar:
         return rest if rest is free or rest.scalars else EMPTY
 
     def use(self, agent_id: str, taken: Quantities, is_open: IsOpen) -> None:
-        """Deduct resources from the open bookings that kept them."""
+        """Deduct `taken` from the bookings on an agent that the request may use."""
         for booking in filter(is_open, self.on(agent_id)):
             booking.kept, taken = subtract(booking.kept, taken), subtract(taken, booking.kept)
 
     def differences(self, other: Calendar) -> list[str]:
-        """Return the agents on which two calendars keep different resources from someone."""
+        """Return the agents on which the two calendars withhold different resources."""
 
         def summary(bookings: Sequence[Booking]) -> list[object]:
             return [(each.wait, each.state, each.kept) for each in bookings if each.kept]

@@ -38,7 +38,7 @@ def waiting_wants(
     agents: Mask,
     allowed: Callable[[Contender], dict[str, int]],
 ) -> list[Want]:
-    """Return the waiting work that can run on some of `agents`, up to what those could hold.
+    """Return the waiting work that can run on some of `agents`, up to their capacity.
 
     `allowed` returns how much more of the limited resources a framework could ever get.
     """
@@ -56,7 +56,7 @@ def waiting_wants(
 
 
 def _fitted(amounts: Quantities, capacity: Quantities) -> Quantities:
-    """Scale a backlog down to the capacity, so that it wants no memory that it could never use."""
+    """Scale a demand down proportionally until every resource fits the capacity."""
     times = max(
         (m / capacity[name] for name, m in amounts.items() if capacity.get(name)), default=0
     )
@@ -72,7 +72,8 @@ def fill(
 ) -> dict[Contender, int]:
     """Add holdings and waiting work to the tree of `agents`.
 
-    Returns the frameworks whose demand was reduced, with the number of agents that caused it.
+    Returns the frameworks whose demand was reduced, with the number of agents to which their work
+    is confined.
     """
     areas = sorted({want.agents for want in waiting} - {agents}, key=lambda m: (m.bit_count(), m))
     wants, confined = list(waiting), dict[Contender, int]()
@@ -102,13 +103,16 @@ def _held(contender: Contender, held: Quantities, reach: Reach, agents: Mask) ->
 def _share_area(
     tree: ShareTree, wants: Iterable[Want], area: Mask, capacity: Quantities
 ) -> set[Contender]:
-    """Reduce the wants that are confined to an area to their shares of it. Return who lost."""
+    """Reduce the demand that is confined to an area to its fair share of that area.
+
+    Returns the frameworks whose demand was reduced.
+    """
     inside = [want for want in wants if want.agents | area == area]
     held, wanted = dict[str, int](), dict[str, int]()
     for want in inside:
         add(wanted, want.amounts)
         add(held, want.amounts if want.is_held else {})
-    # Reserved resources and agents that are being drained hold work beyond the capacity.
+    # Holdings can exceed the capacity, which excludes reserved resources and draining agents.
     capacity = {name: max(capacity.get(name, 0), held.get(name, 0)) for name in wanted}
     if covers(capacity, wanted):
         return set()

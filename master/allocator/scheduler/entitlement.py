@@ -16,7 +16,7 @@ def units_within_share(policy: Policy, wait: Wait) -> int:
     count = 0
     for pool in _pools(policy, wait):
         path = pool.shares.path(*wait.contender.pair)[:-1]
-        # Only the levels from the first one with a rival count.
+        # Skip the top levels of the tree at which the need's node has no siblings.
         parents = (pool.shares.root, *path)
         top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
         count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
@@ -47,7 +47,11 @@ def has_room(nodes: Sequence[Node], wait: Wait) -> bool:
 
 
 def rivals_of(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
-    """Select the levels of two frameworks' paths that compete: those below where they part."""
+    """Return the slice of two share-tree paths below their last common node.
+
+    The frameworks compete at these levels. The framework level itself is included only if both
+    frameworks belong to the same user.
+    """
     pairs = enumerate(zip(mine, theirs, strict=False))
     split = next((level for level, (one, other) in pairs if one is not other), len(mine))
     return slice(split, None if mine[-2] is theirs[-2] else -1)
@@ -60,7 +64,7 @@ def may_round_up(policy: Policy, wait: Wait) -> bool:
 
 
 def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
-    """Return whether a fair share would let a need preempt a unit right after its booked start."""
+    """Return whether `claimant` could preempt `holder` for its share as soon as `holder` starts."""
     users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
     held, share = dict[str, int](), dict[str, int]()
     for user in users:

@@ -31,17 +31,20 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
 from mesos_py.resources.vector import MILLI
 
-# In a large cluster, a search reads this many agents. One pass makes this many searches.
+# The number of agents that one search samples in a large cluster, and the maximum number of
+# searches per pass.
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
-# Tasks with several GPUs book up to this many agents, and this part of those that they can use. An
-# estimated start leaves GPUs idle for longer, because only tasks with time limits can backfill.
+# Tasks with several GPUs book up to _MAX_WIDE agents, and at most a fraction of the agents that
+# they can use. The fraction is lower for an estimated start, which leaves GPUs idle for longer,
+# because only tasks with time limits can backfill.
 _MAX_WIDE: Final = 8
 _WIDE_PART: Final = 1 / 4
 _WIDE_PART_IF_ESTIMATED: Final = 1 / 8
-# An estimated start is reviewed this many times while the wait doubles.
+# An estimated start is reviewed about this many times for each doubling of the waiting time.
 _REVIEWS: Final = 8
-# Work within its share counts on tasks of any age for this long after `--fair-share-wait`.
+# For this long after `--fair-share-wait`, a booking for work within its share may wait for running
+# tasks of any age to finish.
 _UNBOUNDED_S: Final = 24 * 3600.0
 
 
@@ -57,11 +60,12 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
-        # The bookings of tasks with several GPUs that have left the other agents to later units.
+        # The number of multi-GPU bookings that block only their own agent for later units.
         self._wide = 0
-        # A part of each booking of agents, with the agents that later units may not book.
+        # For each booked unit: the agents that later units may not book, and one of the unit's
+        # bookings.
         self._by_agents: list[tuple[Mask, Booking]] = []
-        # A part of each booking that only waits for a limit or guarantee, by role.
+        # By role, one booking of the unit that waits only for a limit or guarantee.
         self._by_role: dict[str, Booking] = {}
 
     def book(self, wait: Wait, verdict: Verdict) -> None:
@@ -78,7 +82,8 @@ class Booker:
             self._searches += 1
             self._book_on(mask, wait, verdict)
         elif self._wide and verdict.ahead is not None:
-            # It needs the booked agents too, so it must not wait for ever more such bookings.
+            # This unit also needs agents that are already booked. Block its other agents, so that
+            # further multi-GPU bookings cannot starve the unit.
             self._by_agents.append((mask, verdict.ahead))
 
     def _claim(self, mask: Mask, booking: Booking) -> Mask:
@@ -122,18 +127,21 @@ class Booker:
         elif search.may_be_overtaken():
             self._by_role[wait.contender.role] = bookings[0]
         else:
-            return  # Charging a backlog at its limit would only keep other roles from the pool.
+            # The role is only waiting at its limit. Charging a booking to it would needlessly keep
+            # other roles from the pool.
+            return
         verdict.keeps_booking = True
         model.book(bookings)
 
 
-# How a task's end is known, in the order in which a booking counts on it. Guesses change with every
-# pass, so a booking prefers its own agents. It would otherwise give up what it has collected.
+# How reliable a task's end time is, in the order that a booking prefers. Guesses change with every
+# pass, so a booking prefers the agents that it already has. Moving would give up the resources
+# collected there.
 _CERTAIN, _GUESS_ON_OWN_AGENT, _GUESS = range(3)
 
 
 class _Release(NamedTuple):
-    """The end of a task. `when` holds one of the three kinds above, and the time."""
+    """The expected exit of a task. `when` is the reliability (such as _CERTAIN) and the time."""
 
     when: tuple[int, float]
     task: Tenant
@@ -141,7 +149,7 @@ class _Release(NamedTuple):
 
 
 class _Search:
-    """A sweep over the ends of running tasks, until a unit fits.
+    """A search that releases running tasks in order of expected exit until a unit fits.
 
     Attributes:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
@@ -154,7 +162,8 @@ class _Search:
         self._model = model
         self._wait = wait
         self._releases = sorted(releases, key=attrgetter("when"))
-        # For each agent: its room at the time reached, and the part of it that ending tasks supply.
+        # For each agent: the resources available at the current point of the search, and the part
+        # that comes from exiting tasks.
         self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
         self.found: tuple[float, float] = math.inf, math.inf
@@ -185,7 +194,8 @@ class _Search:
             total, fitting[site] = total + count - fitting[site], count
             is_guess, start_s = when[0] != _CERTAIN, max(start_s, when[1])
             is_last = number + 1 == len(releases)
-            # Tasks that end together are counted together, so that others can use their surplus.
+            # Release tasks with the same end time together, so that the booking withholds no more
+            # free resources than it needs.
             is_tied = not (is_guess or is_last) and releases[number + 1].when == when
             if total < self._wait.together or is_tied or (number < next_try and not is_last):
                 continue
@@ -194,7 +204,7 @@ class _Search:
                 found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
                 self.found = when[0], start_s
                 break
-            # Asking the rules is slow, so the steps grow with the number of tasks.
+            # Checking the hard rules is slow, so check less often as more tasks are released.
             next_try = number + 1 + number // 10
         model.undo(mark)
         return found
@@ -250,7 +260,11 @@ class _Search:
 def _releases(
     model: Model, wait: Wait, sites: Sequence[Site], horizon_s: float, *, counts_on_all: bool
 ) -> Iterator[_Release]:
-    """Yield the ends that a booking counts on. Tasks without a limit count up to an age."""
+    """Yield the expected task exits that a booking may wait for.
+
+    A task without a time limit is expected to run for as long again as it has run. Such a task is
+    left out if it is older than `horizon_s`, unless `counts_on_all` is set.
+    """
     now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped

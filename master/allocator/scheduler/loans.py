@@ -1,4 +1,4 @@
-"""Decide which paused units must stay paused, and for how much of their lives they may be.
+"""Decide which paused units must stay paused, and limit the time that a unit spends paused.
 
 The ledger does not say whose CPUs a task has borrowed. An agent's *debt* is the CPUs by which its
 tasks would exceed it if all of them ran, and any of its paused units can cover that debt.
@@ -14,14 +14,17 @@ from master.allocator.scheduler.units import Unit, cpus_of
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
-# No more work is started on the CPUs of a unit that has been paused for more than this part of its
-# life, and for longer than the allowance.
+# A unit stops lending its CPUs to new work once it has been paused for more than MAX_PAUSED_PART of
+# its lifetime and for longer than ALLOWANCE_S.
 MAX_PAUSED_PART: Final = 0.2
 ALLOWANCE_S: Final = 60.0
 
 
 def is_within_bound(unit: Unit, time_s: float) -> bool:
-    """Return whether a unit could lend its CPUs now, or at an earlier time of its current pause."""
+    """Return whether a unit's total paused time is within its limit at `time_s`.
+
+    `time_s` is the current time, or an earlier time in the unit's current pause.
+    """
     return unit.paused_s(time_s) <= max(ALLOWANCE_S, MAX_PAUSED_PART * (time_s - unit.since_s))
 
 
@@ -32,12 +35,15 @@ def may_lend(unit: Unit, now_s: float) -> bool:
 
 
 def paused_part(unit: Unit, now_s: float) -> float:
-    """Return the part of a unit's life that it would have been paused for after a minute."""
+    """Return the fraction of its lifetime that a unit has spent paused, if paused a minute more."""
     return (unit.paused_s(now_s) + ALLOWANCE_S) / (now_s - unit.since_s + ALLOWANCE_S)
 
 
 def keep_paused(model: Model) -> list[Unit]:
-    """Pause the units that cover the debts in a new model. Return all units with paused tasks."""
+    """Keep enough units paused in a new model to cover each agent's CPU debt.
+
+    Returns all units that had paused tasks, including the units that can now resume.
+    """
     lent, now_s = model.rules.holds.lent, model.now_s
     sites = [model.site(each) for each in lent if model.has_agent(each)]
     units = dict.fromkeys(u for site in sites for u in model.units.on(site.agent.agent_id))
@@ -64,7 +70,11 @@ def keep_paused(model: Model) -> list[Unit]:
 
 
 def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> list[Unit]:
-    """Return both lists, without the `spent` units whose debt others can cover for as long."""
+    """Return `others` plus the `spent` units that must still stay paused.
+
+    A spent unit may not lend to new work. It can resume if other units cover its debt and are able
+    to stay paused for at least as long.
+    """
     kept = [*others, *spent]
     for unit in spent:
         rest = [
@@ -82,7 +92,7 @@ def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> li
 
 
 def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
-    """Charge a unit that is past its bound with the work that started before it got there.
+    """Assign to a unit the debt of the work that started before the unit hit its pause limit.
 
     Work that started later, or outlasts the unit's lease, has borrowed from other units. Returns
     whether the unit must stay paused.
@@ -103,7 +113,7 @@ def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
 
 
 def _keep_for_headroom(model: Model, unit: Unit) -> None:
-    """Keep a unit paused if short work would otherwise have used up a guarantee's free CPUs."""
+    """Keep a unit paused if resuming it would leave too few free CPUs for the guarantees."""
     first, lacking = unit.first, model.rules.quota.deficit().get("cpus", 0)
     if lacking:
         # For work that ends soon, the idle CPUs of the other paused units will do as headroom.
@@ -123,7 +133,7 @@ def _keep_for_headroom(model: Model, unit: Unit) -> None:
 
 
 def enough(units: Sequence[Unit], debts: dict[str, int]) -> list[Unit]:
-    """Return the first units whose CPUs cover what each agent lacks, without unnecessary ones."""
+    """Return the first units whose CPUs cover each agent's debt, without redundant units."""
 
     def pay(unit: Unit, sign: int) -> None:
         for task in unit.tasks:

@@ -34,8 +34,8 @@ class Site:
 
     Attributes:
         unallocated: What was free or on offer when the pass began.
-        spare: The unreserved part of that which the pass has not used.
-        reserved: The reserved part of that which the pass has not used.
+        spare: The unreserved part of `unallocated` that the pass has not used.
+        reserved: The reserved part of `unallocated` that the pass has not used.
         coming: What the stopped tasks will free, as far as the pass has not used it.
         future: The future booking on the agent, if there is one.
         has_holds: Whether the agent has windows or GPUs, which may keep resources from a need.
@@ -96,7 +96,7 @@ class Model:
     def sites_for(
         self, wait: Wait, agent_ids: Iterable[str], *, with_surplus: bool = False
     ) -> list[Site]:
-        """Return those of some agents that could run a task of the need if they were empty."""
+        """Return the given agents that could run a task of the need if they were empty."""
         found, reservations = [], self.rules.reservations
         is_suitable = partial(can_host, wait.contender, wait.need, with_surplus=with_surplus)
         for agent_id in agent_ids:
@@ -129,12 +129,15 @@ class Model:
         return site
 
     def spare(self, agent_id: str) -> Quantities | None:
-        """Return what the pass has left of an agent, or None if it has not read the agent."""
+        """Return an agent's unused resources, or None if the pass has not read the agent."""
         site = self._sites.get(agent_id)
         return site.spare if site is not None else None
 
     def path(self, pool: Pool, framework_id: str, role: str) -> list[Node]:
-        """Return a framework's nodes. In a role that it has left, it has tasks but no share."""
+        """Return a framework's path in the share tree.
+
+        A framework that has left the role is added with its holdings but without a share.
+        """
         is_former = self.policy.roster.contender(framework_id, role) is None
         if is_former and not pool.shares.knows(framework_id, role):
             pool.shares.add(framework_id, role, self.policy.view.held(framework_id, role), {})
@@ -147,7 +150,7 @@ class Model:
         return self.now_s + (wait.need.max_task_s or math.inf)
 
     def room(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
-        """Return the resources on an agent that a need could take, whatever the rules say."""
+        """Return the resources on an agent that a need could take, ignoring the hard rules."""
         room = self.unbooked(wait, site, coming=coming)
         if not site.has_holds:
             return room
@@ -162,7 +165,7 @@ class Model:
         return room
 
     def in_the_way(self, wait: Wait, site: Site) -> list[Window]:
-        """Return the windows of others that a task of the need would run into."""
+        """Return the maintenance and other roles' reservations that a task would run into."""
         if not site.agent.windows:
             return []
         return windows.in_the_way(site.agent, wait.contender.role, self.ends_s(wait), self.now_s)
@@ -186,7 +189,7 @@ class Model:
         return times_in(left, {name: wait.size[name] for name in named})
 
     def unbooked(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
-        """Return `room` as if windows and free GPUs kept nothing."""
+        """Return the result of `room` before deducting the holds for windows and free GPUs."""
         room, future = site.spare, site.future
         if coming and site.coming:
             add(room := dict(room), site.coming)
@@ -246,13 +249,14 @@ class Model:
         """Return the skip code of the hard rule that denies resources to a need, or ""."""
         if not amounts or not self.rules.has_rules:
             return ""
-        # Resources that only change hands take nothing from a guarantee that is short already.
+        # Preemption only moves resources between frameworks, so an existing shortfall of the
+        # guarantees must not block it.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
 
     def _passed(self, wait: Wait) -> list[Booking]:
-        """Return the future bookings that a task of the need would end before."""
+        """Return the future bookings that start after a task of the need would have ended."""
         return [each for each in self._futures if self.ends_s(wait) <= each.start_s]
 
     def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
@@ -273,7 +277,11 @@ class Model:
     def place(
         self, wait: Wait, site: Site, *, coming: bool = False, is_borrowing: bool = False
     ) -> Booking:
-        """Book one task that fits. It takes reservations, then what is coming, then the spare."""
+        """Book one task, which must fit on the agent.
+
+        The task uses its role's reserved resources first, then the resources of stopped tasks if
+        `coming` is set, and then the agent's spare resources.
+        """
         contender, future = wait.contender, site.future
         amounts = self._unreserved_part(wait, site)
         if site.reserved:
@@ -283,7 +291,8 @@ class Model:
         later = least(amounts, site.coming) if coming else {}
         kept = subtract(amounts, later)
         borrowed = subtract(kept, site.spare)
-        # A future booking may also be in the way by counting against a limit.
+        # The task backfills if it uses a future booking's resources, or the part of a limit that is
+        # charged to such a booking.
         is_backfill = bool(borrowed)
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
@@ -291,7 +300,7 @@ class Model:
             is_backfill |= bool(
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)
             )
-        # A loan brings its own CPUs, so it need not wait for the need's victims.
+        # A task on borrowed CPUs does not have to wait for the need's victims to exit.
         may_wait = wait.paid and not is_borrowing
         is_freeing = later or (
             self.stopped and (coming or (may_wait and self._refusal_before_exit(wait, site)))
@@ -348,7 +357,7 @@ class Model:
                 self._add(node.paused, {"cpus": cpus_of([task])} if unit in self.paused else {}, -1)
 
     def _repay(self, site: Site, cpus: int, *, is_lender: bool) -> None:
-        """Give the CPUs of a stopped task to the paused units, as far as those have lent theirs."""
+        """Use the CPUs of a stopped task to repay the CPUs borrowed from paused units."""
         repaid = min(cpus, site.borrowed)
         self._add(site.coming, {"cpus": repaid}, -1)
         self._set(site, "borrowed", site.borrowed - repaid)
@@ -362,9 +371,10 @@ class Model:
         self.rules.lend(site.agent, -cpus)
 
     def pause(self, unit: Unit, *, lends: bool) -> None:
-        """Count a unit as paused. Its CPUs make up for a lack of spare ones first.
+        """Count a unit as paused.
 
-        Short work may borrow the rest if the unit `lends`.
+        The unit's CPUs first cover any CPU shortfall on its agents. If `lends` is set, short work
+        may borrow the remaining CPUs.
         """
         self.paused[unit] = None
         self._undo.append(partial(self.paused.pop, unit))
@@ -377,9 +387,9 @@ class Model:
                 self._add(node.paused, {"cpus": cpus}, 1)
 
     def borrow(self, site: Site, cpus: int) -> None:
-        """Make some of an agent's loan spare, for the task that is placed next.
+        """Move CPUs from an agent's `loan` to its `spare`, for the task that is placed next.
 
-        The other idle CPUs are no headroom for a guarantee, because the paused tasks will resume.
+        The CPUs left in `loan` cannot meet a guarantee, because the paused tasks will resume.
         """
         self._lend(site, cpus)
         self._set(site, "loan", site.loan - cpus)

@@ -24,7 +24,7 @@ class Notices:
     """The revocations that the master has not ended, and the changes that it has yet to fetch.
 
     Attributes:
-        beneficiaries: For whom each task has been given notice.
+        beneficiaries: For each task under notice, the framework that will get its resources.
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Notices:
         return bool(self._active)
 
     def give(self, notices: Iterable[Notice]) -> None:
-        """Start revocations for the tasks that have none."""
+        """Start revocations for the tasks that are not yet under notice."""
         unnoticed = (n for n in notices if _key(n.task) not in self.beneficiaries)
         for revocation in revocations_for(unnoticed):
             self._add(revocation)

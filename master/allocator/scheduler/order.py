@@ -19,7 +19,7 @@ from master.allocator.scheduler.policy import Policy
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
 
-# A wait, or a framework that takes offers without saying what it needs.
+# A waiting need, or a framework that takes offers and has no waiting need.
 Item: TypeAlias = Wait | Contender
 
 
@@ -36,7 +36,7 @@ class _Entry:
 
 
 class Order:
-    """A priority queue of items that follows the holdings as units are placed."""
+    """A priority queue of waiting work that is reordered as placements change the holdings."""
 
     def __init__(self, policy: Policy, items: Iterable[Item]) -> None:
         self._policy = policy
@@ -85,7 +85,8 @@ class Order:
         item, usage = entry.item, 0.0
         need = item.need if isinstance(item, Wait) else None
         if (need is None or need.preemptible) and len(entry.user.children) > 1:
-            # Above its equal part, such work would be preempted for the user's other frameworks.
+            # Rank a framework lower once it has an equal part of its user's holdings, because
+            # further tasks would be preempted for the user's other frameworks.
             usage = self._shares.usage(entry.node)
             if usage * len(entry.user.children) < self._shares.usage(entry.user, with_past=False):
                 usage = 0.0

@@ -38,7 +38,8 @@ from master.allocator.scheduler.waits import Wait
 _MAX_PLACED: Final = 2000
 # The most frameworks without needs whose offers one pass takes into account.
 _MAX_EARLIER: Final = 8
-# The shortest wait after which a user counts as starving, and how many of them a pass serves first.
+# The shortest wait after which a user counts as starving, and how many starving users a pass serves
+# first.
 _MIN_STARVING_S: Final = 3600.0
 _MAX_STARVING: Final = 8
 
@@ -63,18 +64,25 @@ class Pass:
         self._booker = Booker(model, vacancies)
         # The frameworks without needs that came earlier in the order.
         self._earlier: list[Contender] = []
-        # The first blocked need of each kind.
+        # The verdict of the first blocked need of each kind. Later needs of that kind copy the
+        # verdict.
         self._blocked: dict[Hashable, Verdict] = {}
 
     @property
     def wake_s(self) -> float:
-        """When time alone may change the result."""
+        """The next time at which the result may change without any event."""
         return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s, self._review_s)
 
     def run(self) -> None:
-        """Serve earlier preemptions, reservations, guarantees and bookings, then the rest."""
+        """Serve all waiting needs, those with the strongest claim first.
+
+        Needs for which tasks were already preempted come first. They are followed by advance
+        reservations, guarantees, the holders of future bookings and starving users. The remaining
+        needs are served in fair-share order, and needs beyond their share come last.
+        """
         waits = self._policy.waits
-        # A need whose victims exit first must get their room before another need sees it.
+        # Confirm the oldest preemptions first, so that another need cannot take the resources that
+        # their victims free.
         for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
             self._confirm(wait)
         self._serve_reservations()
@@ -82,7 +90,8 @@ class Pass:
         holders = (each for each in waits if each.keeps_booking)
         for wait in sorted(holders, key=attrgetter("booked_s", "turn")):
             if self._serve_out_of_order(wait):
-                self.verdicts[wait].keeps_booking = True  # It comes next afterwards.
+                # Another need went first, but this need keeps its place in line.
+                self.verdicts[wait].keeps_booking = True
         for wait in self._starving():
             self._serve_out_of_order(wait)
         waiting = {wait.contender for wait in (*waits, *self._policy.impossible)}
@@ -115,17 +124,18 @@ class Pass:
             count = min(sum(seats.values()), self.verdicts[wait].left)
             mask = policy.reach.mask_of(each for each in own if seats.get(each.agent_id))
             if count >= wait.together and (pools := topology.within(model, wait, (), mask)):
-                # Rivals take turns, in steps that keep a large reservation quick.
+                # Competing needs take turns. Each turn places several tasks, so that a large
+                # reservation fills quickly.
                 count = math.ceil(count / order.size**2)
                 served = self._serve(wait, count, count, pools, is_firm=True, is_reserved=True)
             order.advance(is_done=not served)
 
     def _has_room_elsewhere(self, wait: Wait) -> bool:
-        """Return whether all that waits of a need fits on free resources that nobody has booked."""
+        """Return whether all waiting tasks of a need fit on free, unbooked resources."""
         count = min(self.verdicts[wait].left, _MAX_PLACED)
         has_room = self._placer.fits(wait, count, self._booked_agents())
         if has_room:
-            # Another need may take or book that room first.
+            # Check again soon, because another need may take or book that room first.
             self._review_s = self.model.now_s
         return has_room
 
@@ -150,7 +160,10 @@ class Pass:
             order.advance(is_done=not served)
 
     def _serve_out_of_order(self, wait: Wait) -> bool:
-        """Serve a need's next unit now, unless another need passes it. Return whether one does."""
+        """Serve a need's next unit ahead of the fair-share order, unless a need overtakes it.
+
+        Returns whether the need was overtaken.
+        """
         verdict = self.verdicts[wait]
         if verdict.left < wait.count or verdict.obstacle:
             return False
@@ -158,7 +171,8 @@ class Pass:
         if not passing:
             self._serve(wait, 1, verdict.left, is_firm=True)
             return False
-        # Only these needs may go first. The order alone could give their turn to any other.
+        # Serve one of the overtaking needs now. The normal order could give the resources to a need
+        # that has no right to overtake.
         unblocked = (each for each in passing if not self.verdicts[each].obstacle)
         first = Order(self._policy, unblocked).first()
         if isinstance(first, Wait):
@@ -166,9 +180,10 @@ class Pass:
         return True
 
     def _starving(self) -> list[Wait]:
-        """Return the first need of each user that has started nothing for long, the oldest first.
+        """Return the top-ranked need of each starving user, the longest-waiting user first.
 
-        The order alone may never reach them: others in their role can keep its usage high.
+        The fair-share order may never reach such a user, because other users can keep the role's
+        usage high.
         """
         firsts: dict[tuple[str, str], Wait] = {}
         for wait in sorted(self._policy.waits, key=attrgetter("since_s")):
@@ -188,8 +203,8 @@ class Pass:
     def _passes_booking(self, other: Wait, holder: Wait) -> bool:
         """Return whether a need goes before the holder of a future booking.
 
-        It does if it could preempt the holder's unit as soon as that had started, or if past usage
-        gives it the turn.
+        `other` goes first if it could preempt the holder's unit as soon as the unit started, or if
+        past usage ranks `other` higher.
         """
         policy = self._policy
         if not (self.verdicts[other].left and policy.agents_for(other) & policy.agents_for(holder)):
@@ -203,10 +218,11 @@ class Pass:
         return self._has_used_less(other, holder)
 
     def _has_used_less(self, other: Wait, holder: Wait) -> bool:
-        """Return whether past usage puts a need before a booking that is no larger than its unit.
+        """Return whether lower past usage lets `other` overtake the booking of `holder`.
 
-        A booking is made while the resources are in use. Their user then ranks last, and would
-        never get them twice in a row, however little it had used before.
+        The unit of `other` must be at least as large as the booked unit. A booking is made while
+        the resources are in use, when their current user ranks last. Without this rule, that user
+        would never get the resources twice in a row, however low its past usage.
         """
         policy = self._policy
         if not policy.roster.past or self._is_starving(holder):
@@ -221,9 +237,10 @@ class Pass:
         return max(wait.since_s, wait.served_s) <= self.model.now_s - patience_s
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
-        """Serve one unit at a time. If `defers`, return the needs that fit but exceed their share.
+        """Serve the items in fair-share order, one unit at a time.
 
-        Resources that went to those first could be preempted again for a need within its share.
+        If `defers` is set, needs that fit but exceed their share are returned instead of served. If
+        they started now, a need within its share could preempt them straight away.
         """
         order, deferred = Order(self._policy, items), list[Wait]()
         while (item := order.first()) is not None:
@@ -248,11 +265,12 @@ class Pass:
     # --- One need --------------------------------------------------------------------------------
 
     def _confirm(self, wait: Wait) -> None:
-        """Give a need what was preempted for it, as far as it still has the need and the right."""
+        """Book the resources preempted for a need, if the need still wants and may have them."""
         model, verdict = self.model, self.verdicts[wait]
         count = wait.count if wait.need.gang else wait.paid
         mark, first = model.mark(), len(model.bookings)
-        # Room that has appeared elsewhere spares the victims, unless another unit has booked it.
+        # Prefer resources that have become free elsewhere, which spares the victims. Skip the
+        # agents that another unit has booked.
         booked = self._booked_agents().difference(wait.agents)
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
@@ -274,7 +292,7 @@ class Pass:
     ) -> int:
         """Place up to `count` tasks or, if nothing is free, preempt for up to `preempt_count`.
 
-        A gang is served whole. Returns the number of tasks that have found room. If there are none,
+        A gang is served whole. Returns the number of tasks that have found room. If no task has,
         the need is blocked, unless the search was restricted to some `pools`.
         """
         model, verdict, is_gang = self.model, self.verdicts[wait], wait.need.gang
@@ -302,7 +320,8 @@ class Pass:
             model.undo(mark)
             model.on_failure(wait.contender.framework_id, error)
             return 0
-        # The flag is for a unit that is blocked or has victims, not for one that has free room.
+        # Keep `is_entitled` only if tasks were preempted. A unit placed on free resources is not
+        # owed anything.
         verdict.is_entitled &= bool(verdict.victims)
         is_chance = self._policy.ranking.by_chance and not is_entitled
         self._record(wait, model.bookings[first:], is_firm=is_firm, is_chance=is_chance)
@@ -356,7 +375,7 @@ class Pass:
         site = verdict.obstacle_at
         verdict.obstacle = "nothing-free"
         if site is not None:
-            # If nothing is in the way on that agent, the framework has declined it.
+            # If the agent has no obstacle, the framework must have declined its resources.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:

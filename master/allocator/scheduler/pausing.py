@@ -28,14 +28,16 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Pause
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
-# A pause lasts at least this much longer than the time limit of the work, which has to start and to
-# exit. Its lease has twice the margin, so that it is not renewed in every pass.
+# A pause lasts at least this much longer than the borrower's time limit, to allow for startup and
+# exit. The pause lease uses twice the margin, so that not every pass has to renew the lease.
 _MARGIN_S: Final = 90.0
-# In a large cluster, a search reads this many agents, and a pass this many different samples.
+# The number of agents that one search samples in a large cluster, and the maximum number of samples
+# per pass.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
 
-# Lower is better: units that are not paused yet, idle GPUs, idle CPUs, and the paused part of life.
+# The cost of pausing some units, compared in order: whether a new pause is needed, GPUs left idle,
+# CPUs left idle, and the fraction of lifetime spent paused.
 _Price: TypeAlias = tuple[int, int, int, float]
 
 
@@ -69,7 +71,7 @@ class Pauser:
         self._lowest: dict[tuple[str, str], Rank] = {}
 
     def begin(self) -> None:
-        """Keep those units paused whose CPUs are in use."""
+        """Keep a unit paused if other tasks still use its CPUs."""
         self._before = loans.keep_paused(self._model)
 
     def can_lend_later(self, wait: Wait, count: int, pools: Sequence[Pool]) -> bool:
@@ -95,7 +97,8 @@ class Pauser:
             return 0
         sites = [s for s in model.sites_for(wait, agent_ids) if self._lacks_only_cpus(wait, s)]
         sites = [each for each in sites if is_later or not _is_changing_hands(wait, each)]
-        # The price, the agent's position, the tasks placed when the entry was made, and the units.
+        # Each heap entry has the price, the index into `sites`, the value of `placed` when the
+        # price was computed, and the units to pause.
         queue: list[tuple[_Price, int, int, list[Unit]]]
         queue, placed = [((0, 0, 0, 0.0), number, -1, []) for number in range(len(sites))], 0
         while queue and placed < count:
@@ -113,7 +116,7 @@ class Pauser:
         return placed
 
     def limit_to_borrow_s(self, wait: Wait, fits: Callable[[Wait], bool]) -> float:
-        """Return a time limit, shorter than its own, with which a need would borrow now, or 0.
+        """Return a shorter time limit that would let a need borrow CPUs now, or 0 if none would.
 
         `fits` tells whether a need has room on free resources.
         """
@@ -123,7 +126,8 @@ class Pauser:
         limits = {each for each in gaps if 2 <= each < min(own_s, MAX_PAUSING_LIMIT_S)}
         limits |= set() if wait.is_short else {MAX_PAUSING_LIMIT_S}
         for limit_s in (max(limits), min(limits)) if limits and not wait.need.service else ():
-            # The sum of the limit and the time must not round to later than the window's start.
+            # Subtract a millisecond, so that rounding cannot put the task's end after the window's
+            # start.
             limited = replace(wait, need=replace(wait.need, max_task_s=limit_s - 1e-3))
             if fits(limited):
                 break
@@ -166,7 +170,7 @@ class Pauser:
                 yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
 
     def _running_borrowers(self, unit: Unit) -> Iterator[_Borrower]:
-        """Yield the short tasks whose loans a unit may have taken over from one that resumes."""
+        """Yield the short tasks that may depend on this unit's CPUs once another unit resumes."""
         model = self._model
         agent_ids = {task.agent_id for task in unit.tasks}
         resuming = (each for each in self._before if each not in model.paused)
@@ -195,7 +199,7 @@ class Pauser:
         return self._samples[mask]
 
     def _lacks_only_cpus(self, wait: Wait, site: Site) -> bool:
-        """Return whether all but the CPUs of a task are free, and borrowing would harm no booking.
+        """Return whether a task lacks only CPUs on an agent, and borrowing delays no booking.
 
         A paused unit takes any CPU that is free on its agent, even one meant for other work.
         """
@@ -223,7 +227,8 @@ class Pauser:
         picked: list[Unit] = []
         for unit in units:
             if lacking > 0 and may_pause(model, wait, unit, site.pool, is_within=is_within):
-                # Each unit brings its owner closer to its share.
+                # Record the pause now: it lowers the owner's usage, which the next `may_pause`
+                # checks.
                 model.pause(unit, lends=True)
                 picked.append(unit)
                 lacking -= cpus_of(unit.on(agent_id))
@@ -242,7 +247,7 @@ class Pauser:
     def _lacking(self, wait: Wait, site: Site) -> tuple[int, int]:
         """Return how many CPUs a task must borrow on an agent, and how many must yet be paused.
 
-        CPUs that are free but kept for a guarantee are lacking too.
+        CPUs that are free but kept for a guarantee do not count as available.
         """
         model, cpus = self._model, wait.size["cpus"]
         missing = max(0, cpus - model.room(wait, site).get("cpus", 0))
@@ -294,11 +299,12 @@ class Pauser:
             return math.inf
         if not loans.is_within_bound(unit, now_s):
             return unit.since_s + unit.paused_s(now_s) / loans.MAX_PAUSED_PART + 1.0
-        # It is probably still starting. The steps grow in case its agent cannot pause it at all.
+        # The unit is probably still starting. Back off, in case its agent cannot pause tasks at
+        # all.
         return now_s + max(1.0, (now_s - unit.since_s) / 4)
 
     def _price(self, units: Sequence[Unit], surplus: int) -> _Price:
-        """Price some units that lend `surplus` more CPUs than are needed on the agent."""
+        """Return the cost of pausing units that free `surplus` more CPUs than the agent needs."""
         gpus = sum(task.resources.scalars.get("gpus", 0) for u in units for task in u.tasks)
         remote = sum(cpus_of(u.tasks) - cpus_of(u.on(u.first.agent_id)) for u in units)
         new = any(not unit.is_paused for unit in units)

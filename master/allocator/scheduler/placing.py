@@ -30,7 +30,7 @@ class Placer:
     def __init__(self, model: Model, vacancies: Vacancies) -> None:
         self._model = model
         self._vacancies = vacancies
-        # For each need, the agent that it was last placed on and the agents after it.
+        # For each need, where the search resumes: the current agent and the agents not yet tried.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
         # By task size: the agents that this pass has filled, and those that may still have room.
         self._full: dict[Resources, set[str]] = {}
@@ -52,7 +52,7 @@ class Placer:
         return placed == count
 
     def may_fit(self, wait: Wait) -> bool:
-        """Return whether enough is free for a gang, which is quicker to count than to place."""
+        """Return whether a gang may fit, using a count that is cheaper than a trial placement."""
         model, left = self._model, wait.together
         for agent_id in self._agent_ids(wait, (), set()):
             if model.has_agent(agent_id):
@@ -85,7 +85,7 @@ class Placer:
         The search covers `pools`, or all pools if there are none, without the agents in `avoid`.
         """
         model, placed = self._model, 0
-        # A gang's tasks may be taken back, so its search always starts from the first agent.
+        # A gang's placements may be undone, so its search always starts from the first agent.
         is_resumable = not (pools or avoid or wait.need.gang)
         cursor = self._cursors.get(wait) if is_resumable else None
         site, sites = cursor or (None, self._sites(wait, pools, set(avoid)))
@@ -97,7 +97,8 @@ class Placer:
                 site = None if wait.need.service else site
                 continue
             is_plain = site.future is None and not site.reserved
-            # What this call has placed may be taken back.
+            # Mark the agent as full only if this call has placed nothing, because placements may be
+            # undone.
             if is_plain and not placed and not covers(site.spare, wait.size):
                 self._full[wait.need.resources].add(site.agent.agent_id)
             is_booked = site.future is not None and covers(site.unallocated.scalars, wait.size)
@@ -113,7 +114,7 @@ class Placer:
         return placed
 
     def _sites(self, wait: Wait, pools: Sequence[Pool], seen: set[str]) -> Iterator[Site]:
-        """Yield the agents to try. A service comes back to those that have taken an instance."""
+        """Yield the agents to try. For a service, revisit each agent that accepted an instance."""
         model, again = self._model, deque[Site]()
         agent_ids = self._agent_ids(wait, pools, seen, is_sorted=True)
         sites = (s for each in agent_ids for s in model.sites_for(wait, [each], with_surplus=True))
@@ -145,7 +146,8 @@ class Placer:
 
     def _best_first(self, wait: Wait, agent_ids: Iterator[str]) -> Iterator[str]:
         model, role = self._model, wait.contender.role
-        # A task without a limit may still run when a window starts, however late that is.
+        # Try agents with future windows last, because a task without a time limit may still be
+        # running when the window starts.
         risky = set() if wait.need.max_task_s else self._agents_with_windows_ahead(role)
 
         def fit(agent_id: str) -> tuple[int, ...]:
@@ -167,7 +169,7 @@ class Placer:
         return self._windows_ahead[role]
 
     def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
-        """Yield the agents that had room when the pass began, and remember a complete list."""
+        """Yield the agents that had room when the pass began, and cache the list once complete."""
         policy, found = self._model.policy, []
         for agent_id in self._vacancies.with_room(policy.view, policy.reach, size, agents):
             found.append(agent_id)

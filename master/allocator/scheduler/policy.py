@@ -79,11 +79,11 @@ class Terms(NamedTuple):
 
 @dataclass(slots=True)
 class Spent:
-    """What a pass preempts: new tasks, and fractions of the cluster."""
+    """The amount that a pass preempts, in newly chosen tasks and in fractions of the cluster."""
 
     new_tasks: int = 0
     new_fraction: float = 0.0
-    # It includes the tasks that were given notice earlier.
+    # The fraction preempted for fair shares, including tasks that got notice in earlier passes.
     fraction_for_shares: float = 0.0
 
 
@@ -108,8 +108,8 @@ class Policy:
         waits: The waits that could ever start. No others count as demand.
         impossible: The other waits.
         is_paused: Whether nothing may be preempted for now.
-        is_hurried: Whether the terms of some role are prompt.
-        reclaims_first: Whether an owner preempts where it owns before it looks in other pools.
+        is_hurried: Whether `Terms.is_prompt` is set for some role.
+        reclaims_first: Whether an owner reclaims its own resources before it uses other pools.
     """
 
     is_paused = is_hurried = reclaims_first = False
@@ -184,7 +184,7 @@ class Policy:
         return most
 
     def is_assured(self, contender: Contender) -> bool:
-        """Return whether a user would be within its share even if everyone wanted everything."""
+        """Return whether a user would be within its share even if all demand were unlimited."""
         held = self.pools[0].shares.path(*contender.pair)[-2].held
         return covers(self._least_shares.path(*contender.pair)[-2].share, held)
 
@@ -225,7 +225,8 @@ class Policy:
     def may_take_share(self, pool: Pool, wait: Wait, victim: Node, *, rounds_up: bool) -> bool:
         """Return whether a need may preempt the tasks below a rival node for its share.
 
-        If it `rounds_up`, its share covers only a part of a task, and the rival keeps its own.
+        With `rounds_up`, the need's share covers only a part of a task, and the rival keeps its
+        whole share.
         """
         return True
 
@@ -248,7 +249,7 @@ def holdings_of(roster: Roster, view: ClusterView) -> dict[Contender, Quantities
     """Return what each framework's tasks and executors hold, leaving out those with nothing."""
     found = {}
     for one in roster.all_contenders():
-        with suppress(Exception):  # A cycle reports the record that cannot be read.
+        with suppress(Exception):  # The allocation cycle reports unreadable records.
             if any((held := allocated(view, one.framework_id, one.role)).values()):
                 found[one] = held
     return found
@@ -257,7 +258,7 @@ def holdings_of(roster: Roster, view: ClusterView) -> dict[Contender, Quantities
 def _reserved_by_role(
     options: AllocatorOptions, reach: Reach, now_s: float
 ) -> dict[str, dict[str, int]]:
-    """Sum the advance reservations that are due."""
+    """Sum the active and imminent advance reservations by role."""
     found: dict[str, dict[str, int]] = {}
     for agent in reach.with_windows:
         for each in agent.windows:
@@ -292,12 +293,13 @@ def least_shares(
 ) -> ShareTree:
     """Return the shares that would apply if every active framework wanted all that it can use.
 
-    They do not change with demand, so they are what schedulers are told is guaranteed. A scarce
-    resource is divided only among the frameworks that hold it, need it or have it guaranteed.
+    These shares do not change with demand, so the master reports them to schedulers as guaranteed.
+    A scarce resource is divided only among the frameworks that hold it, need it or have it
+    guaranteed.
     """
     wants = []
     for one in roster.all_contenders():
-        with suppress(Exception):  # A cycle reports the record that cannot be read.
+        with suppress(Exception):  # The allocation cycle reports unreadable records.
             used = _held_names(view, one)
             mask = reach.of_needs(one) if one.needs else reach.of_contender(one)
             if mask and (one.contending or one.needs or used):
@@ -320,9 +322,9 @@ def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:
 
 
 class Guarantees:
-    """The frameworks' least shares, kept while only tasks come and go.
+    """A cache of each framework's result from `least_shares`.
 
-    The master asks for them every second, and a division visits every framework.
+    The master asks for the shares every second, and computing them visits every framework.
     """
 
     def __init__(self, options: AllocatorOptions, roster: Roster) -> None:
@@ -336,7 +338,7 @@ class Guarantees:
 
     def get(self, view: ClusterView, reach: Reach) -> Mapping[str, Mapping[str, int]]:
         inputs: object = None
-        with suppress(Exception):  # A cycle reports the record that cannot be read.
+        with suppress(Exception):  # The allocation cycle reports unreadable records.
             inputs = reach, [_held_names(view, one) for one in self._roster.all_contenders()]
         if inputs is None or inputs != self._inputs:
             shares = least_shares(self._options, self._roster, view, reach)

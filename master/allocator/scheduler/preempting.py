@@ -19,10 +19,11 @@ from master.allocator.scheduler.victims import Budget, Search
 from master.allocator.scheduler.waits import Wait
 from mesos_py.victims import VictimPolicy
 
-# In a large cluster, a search reads this many agents, and a pass this many different samples.
+# The number of agents that one search samples in a large cluster, and the maximum number of samples
+# per pass.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
-# The obstacles that time alone removes, the shorter one first.
+# The obstacles that expire by themselves, the shorter delay first.
 _DELAYS: Final = ("early", "protected")
 
 
@@ -61,14 +62,14 @@ class Preemptor:
         self._surveys: dict[tuple[Mask, int], Survey] = {}
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
-        """Choose the victims that have a notice for a need again. Return how many tasks fit."""
+        """Reselect the victims already under notice for a need. Return how many tasks fit."""
         claim = Claim(self._model, wait, None, is_round=False)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
         """Choose victims for up to `count` tasks. Return how many tasks then fit."""
         model = self._model
-        # Nothing is preempted for the tasks that the framework could have started.
+        # Do not preempt for tasks that would fit on resources that the framework declined.
         count = min(count, verdict.left - sum(verdict.declined.values()))
         if verdict.has_searched or count <= 0 or self.settings.victim_policy is None:
             return 0
@@ -100,7 +101,7 @@ class Preemptor:
         return placed
 
     def is_hopeless(self, wait: Wait, verdict: Verdict) -> bool:
-        """Return whether `preempt` would not even search, because the need has no such right."""
+        """Return whether the need has no right to preempt, so `preempt` would skip its search."""
         if wait.paid or not self.is_round or self.settings.is_thorough:
             return False
         mask = self._model.policy.agents_for(wait)
@@ -114,7 +115,8 @@ class Preemptor:
             return 0
         sites = model.sites_for(wait, dict.fromkeys(agent_ids))
         if wait.is_short and not (verdict.is_guaranteed or wait.paid):
-            # A kill would first repay the loans, which the need gets within minutes anyway.
+            # Skip agents with borrowed CPUs. A victim's CPUs would first repay the paused tasks,
+            # and this short need can borrow CPUs there within minutes anyway.
             sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)
         sites = [s for s in sites if not model.is_declined(wait, s)]
@@ -149,9 +151,10 @@ class Preemptor:
             claim.obstacles |= trial.obstacles
 
     def _promising(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
-        """Return `_agents`, or only those with ending tasks if no kind of task may be preempted.
+        """Return the agents worth searching for victims, after testing one task of each kind.
 
-        On a full cluster that is the usual case, and asking about every task would be slow.
+        If no kind of task may be preempted, only the agents with exiting tasks are returned. That
+        is the usual case on a full cluster, where testing every task would be slow.
         """
         model, agent_ids = self._model, self._agents(wait, verdict, mask)
         survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together)) if agent_ids else None
@@ -192,7 +195,7 @@ class Preemptor:
         return [*survey.with_cheap_work, *freed]
 
     def _survey(self, mask: Mask, size: int) -> Survey | None:
-        """Take a first look at some agents, or return None if the pass has read enough."""
+        """Summarize the tasks on a sample of agents, or return None if no samples are left."""
         model = self._model
         if (mask, size) not in self._surveys:
             if len(self._surveys) >= _MAX_SAMPLES and mask.bit_count() > size:

@@ -21,19 +21,21 @@ V = TypeVar("V")
 # A set of agents, with one bit per position in the index.
 Mask: TypeAlias = int
 
-# A framework with more needs counts as able to use all agents that it is offered.
+# A framework with more needs than this is assumed to be able to use every agent that it may be
+# offered.
 _MAX_NEEDS: Final = 16
 _MAX_CACHED: Final = 1000
 _NO_RESERVATIONS: Final = Reservations({})
 # Stands for the owner of agents that are not dedicated to a role.
 _SHARED: Final = ""
-# With more agents, the index may lag by _LAG_S for each, which bounds the time spent rebuilding it.
+# Above _MAX_EXACT_AGENTS agents, the index may be out of date by _LAG_S per agent. This bounds the
+# time spent rebuilding the index.
 _MAX_EXACT_AGENTS: Final = 500
 _LAG_S: Final = 0.0002
 
 
 class Reach:
-    """A snapshot of the active agents. Each distinct question visits them once."""
+    """A snapshot of the active agents that caches the result of each query."""
 
     def __init__(
         self, agents: Iterable[AgentRow], reservations: Reservations, on_failure: OnFailure
@@ -139,7 +141,10 @@ class Reach:
         return max(self.rooms(contender, need, mask).values(), default=0) >= count
 
     def rooms(self, contender: Contender, need: Need, mask: Mask) -> Mapping[str | None, int]:
-        """Count the tasks that fit on some empty agents, by value if the need requires one."""
+        """Count the tasks that would fit on the agents in `mask` if the agents were empty.
+
+        The counts are keyed by the value of the need's required `same` attribute, or else by None.
+        """
         same = "" if need.same_is_preferred else need.same
         owner = self.has_reserved and (contender.role, contender.refines)
         key = mask, need.resources, need.per_agent, same, owner

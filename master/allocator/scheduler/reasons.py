@@ -137,7 +137,8 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}
     held = {n: sum(user.held.get(n, 0) for user in users) for n in wait.size}
     wanted = {n: held[n] + wait.together * milli for n, milli in wait.size.items()}
-    # A share is capped by demand, so only the scarcest resource says anything.
+    # A share is capped by demand, so prefer to report the scarcest resource, whose share is
+    # meaningful.
     scarcest = max(wait.size, key=lambda name: dominant({name: wait.size[name]}, capacity))
     exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
     name = next(exceeded, scarcest)

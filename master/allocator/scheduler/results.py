@@ -18,7 +18,8 @@ from mesos_py.allocation import Outlook
 def calendar_of(done: Pass) -> Calendar:
     """Merge the bookings of single tasks by need and agent, and find those that can be offered."""
     bookings = list(_bookings_of(done))
-    # A gang starts whole. So does a guess on one agent, since the real task size may be larger.
+    # If one task of a gang waits for victims, the whole gang waits. The same holds for a guessed
+    # need's tasks on one agent, because the real task may be larger than the guess.
     late = {_together(each) for each in bookings if each.state is State.FREEING}
     merged: dict[tuple[Wait, str, State, bool], Booking] = {}
     for each in bookings:
@@ -44,7 +45,10 @@ def calendar_of(done: Pass) -> Calendar:
 
 
 def _bookings_of(done: Pass) -> Iterator[Booking]:
-    """Yield the bookings. Those that are left to the offers keep only later needs away."""
+    """Yield the bookings of a pass, marking those left to ordinary offers as OPEN.
+
+    An open booking withholds resources only from other frameworks with waiting needs.
+    """
     waiting = {wait.contender for wait in done.verdicts if not wait.is_guess}
     for each in done.model.bookings:
         if each not in done.unbound or done.verdicts[each.wait].victims:
@@ -58,14 +62,15 @@ def _together(booking: Booking) -> tuple[Wait, str]:
 
 
 def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
-    """Count a framework's own offers towards its bookings, and share out what is really free."""
+    """Deduct each owner's offers from its bookings, and find which bookings can be offered."""
     offered: dict[tuple[str, str], dict[str, int]] = {}
     for offer in done.model.site(agent_id).offers:
         add(offered.setdefault((offer.framework_id, offer.role), {}), offer.resources.scalars)
     free = done.model.policy.view.free(agent_id).unreserved.scalars
     for booking in (each for each in calendar.on(agent_id) if each.state is not State.OPEN):
         own = offered.get(booking.owner.pair)
-        # An offer of borrowed CPUs must hold whole tasks, whatever memory is on offer beside it.
+        # Do not deduct an offer without CPUs from a borrowing booking. The offer of the borrowed
+        # CPUs must be enough for whole tasks by itself.
         if own and ("cpus" in own or not booking.is_borrowing):
             offered[booking.owner.pair] = subtract(own, booking.kept)
             booking.kept = subtract(booking.kept, own)
@@ -129,11 +134,13 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
             needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
     freeing = {each.wait for each in calendar if each.state is State.FREEING}
     waits = [wait for wait, verdict in done.verdicts.items() if verdict.obstacle or wait in freeing]
-    # Room that is left to the offers is also open to claims.
+    # A need placed on resources that are left to offers is not blocked, because claims may take
+    # those resources too.
     unbound = {each.wait for each in done.unbound}
     waits = [wait for wait in waits if wait not in unbound]
     policy, blocked = done.model.policy, dict[str, set[str]]()
-    # A limit may not apply to a role's reservations, so only a transaction can tell.
+    # A limit may not apply to reserved resources. If there are any, do not report impossible needs
+    # as blocked, and let the transaction decide.
     for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):
         if wait.contender.watching:
             blocked.setdefault(wait.contender.framework_id, set()).update(

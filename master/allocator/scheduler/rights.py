@@ -36,7 +36,9 @@ _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
 
 
 def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
-    """Return whether a short need may pause a unit. `is_within` tells whether it is entitled.
+    """Return whether a short need may pause a unit.
+
+    `is_within` is true if the need is within its share or guarantee.
 
     A pause loses nothing and ends soon, so it may take the unit's owner below its share.
     """
@@ -93,7 +95,7 @@ class Claim:
         is_round: bool,
         waived: Collection[str] = (),
     ) -> None:
-        """Create a claim. Outside of a round, it may only keep the notices that it has.
+        """Create a claim. Unless `is_round` is set, the claim can only keep existing notices.
 
         `standing` is None for the units for which an earlier pass has already chosen victims.
         `waived` names the delays, "early" or "protected", that a trial for `explain` ignores.
@@ -107,7 +109,7 @@ class Claim:
         self._is_confirming = standing is None
         self._is_entitled = standing is None or standing.is_entitled
         self._is_guaranteed = standing is None or standing.is_guaranteed
-        # Whether another framework of the same user has more than its part.
+        # Whether another framework of the same user holds more than its part of the user's share.
         self._has_own_rival = False
         # Whether a victim was allowed for a task that its user's share covers only in part.
         self._rounds_up = False
@@ -115,9 +117,9 @@ class Claim:
         self.obstacles: set[str] = set()
 
     def may_take(self, causes: Iterable[Cause | None]) -> bool:
-        """Return whether one more task may have room that victims with these causes make.
+        """Return whether one more task may use resources freed by victims with these causes.
 
-        What is left over beyond the need's share goes to whoever is next in the order.
+        Freed resources beyond the need's share go to the next need in the order.
         """
         policy, wait = self._policy, self._wait
         if self._is_confirming or any(each in _BEYOND_SHARE for each in causes):
@@ -133,7 +135,12 @@ class Claim:
         return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
-        """Return the right to preempt a unit for the `lacking` resources, if there is one."""
+        """Return the right to preempt a unit for the `lacking` resources, or None.
+
+        An advance reservation is checked first, and overrides the victim's guarantee. Next comes
+        the claimant's guarantee, which overrides the victim's precedence. Then come priority, the
+        rules for a user's own work, and finally fair shares.
+        """
         wait, task, policy = self._wait, unit.first, self._policy
         if policy.reach.with_windows and self._is_in_reservation(unit):
             is_due = self._is_round or self._has_notice(unit)
@@ -153,7 +160,7 @@ class Claim:
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
         if task.precedence > 0:
-            # It would preempt the claimant in turn.
+            # A task with precedence would preempt the claimant in turn.
             self.obstacles.add("guaranteed")
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
@@ -175,7 +182,8 @@ class Claim:
             return None
         self._rounds_up |= rounds_up
         is_next = self._is_next_of_owner(unit, lacking)
-        # The lower-ranked work may be of no use, so it must not shield batch work forever.
+        # The owner's lower-ranked work normally goes first. Preempting that work may not help the
+        # claimant, so it must not shield this batch unit forever.
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
@@ -201,7 +209,8 @@ class Claim:
     def _can_round_up(self, unit: Unit, mine: Sequence[Node]) -> bool:
         """Return whether a task that exceeds its share only in part may displace a unit.
 
-        Otherwise an owner of endless preemptible tasks would keep everyone's remainders.
+        Otherwise an owner of endless preemptible tasks would keep the part of every other share
+        that is too small for a whole task.
         """
         wait = self._wait
         is_suitable = unit.is_preemptible and not wait.need.gang
@@ -214,18 +223,19 @@ class Claim:
         wait, need = self._wait, self._wait.need
         is_cheap = unit.is_preemptible and unit.rank == wait.rank
         if need.surge and unit.rank == (need.priority, False) and not self._is_cheap(unit):
-            # The service is up, so updating it is not worth a long task.
+            # The service is already running, so its update does not justify killing a long task.
             self.obstacles.add("surge")
             return None
         if unit.rank < wait.rank or (is_cheap and is_same_framework and not need.preemptible):
-            # A task that serves the need itself would only be replaced by its twin.
+            # Do not preempt a task of the same need, which an identical task would replace.
             is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
             right = None if is_twin else Right(Cause.OWN_WORK)
         else:
             evens_out = is_cheap and not is_fair and self._evens_out(unit, pool)
             right = Right(Cause.SHARE, evens_out) if is_cheap and (is_fair or evens_out) else None
             self._has_own_rival |= right is not None
-        # A last resort must not be due before the tasks of other users are.
+        # Delay a last-resort victim for as long as other users' tasks, so that it is not chosen
+        # before them.
         since_s = self._entitled_s if right and right.is_last_resort else wait.since_s
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
@@ -234,7 +244,7 @@ class Claim:
         """Return whether the unit's framework would keep as much as the claimant then holds.
 
         A user that cannot reach its share, for example because the work of others is protected,
-        would otherwise leave all that it has to its first framework.
+        would otherwise leave all of its resources to its first framework.
         """
         wait, task, capacity = self._wait, unit.first, pool.shares.capacity
         if not self._is_entitled or wait.need.gang:
@@ -264,7 +274,8 @@ class Claim:
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
-                    # A running task is not killed on account of one that may not start.
+                    # Count only running tasks, so that none is killed because of a placed task that
+                    # may never start.
                     left = node.running(name) - amounts.get(name, 0)
                     # Shares include the idle guarantees of subroles.
                     share = node.protected_share(name) * SHARE_TOLERANCE - node.unused_below(name)
@@ -277,7 +288,7 @@ class Claim:
         return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
 
     def _rounding(self, unit: Unit, name: str, left: int) -> int:
-        """Return by less than how much of a resource a preemption may undercut the owner's share.
+        """Return how far a preemption may take the owner below its share, as an exclusive bound.
 
         As a rule, this is the smaller of the two tasks, and the owner must have something `left`.
         Otherwise, a backlog of small tasks would kill a large task at every start. A need that
@@ -315,9 +326,10 @@ class Claim:
         return self._model.now_s >= time_s
 
     def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
-        """Return whether the unit's owner has too little work of a lower rank to lose first.
+        """Return whether the unit is next to go, because its owner has little lower-ranked work.
 
-        The owner would otherwise preempt that work, at any age, to replace the unit.
+        If the owner had enough lower-ranked work, it would preempt that work, at any age, to
+        restart the unit.
         """
         task, model = unit.first, self._model
         if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
@@ -335,7 +347,7 @@ class Claim:
         return not any(lower.get(name, 0) >= enough[name] for name in lacking if name in enough)
 
     def _spares_service(self, unit: Unit) -> bool:
-        """Return whether batch work leaves the unit's service enough ready instances."""
+        """Return whether preempting the unit for batch work leaves enough ready instances."""
         task, model = unit.first, self._model
         if not task.unit.service or self._wait.need.service:
             return True

@@ -25,7 +25,7 @@ class Request(NamedTuple):
         more: The most tasks to pause or preempt for, if nothing is free. A gang ignores it.
         is_entitled: Whether the next unit is within its share or guarantee.
         is_reserved: Whether the search is on the agents of the need's advance reservation.
-        has_room_elsewhere: Whether all that waits of such a need would fit on free resources.
+        has_room_elsewhere: Whether all waiting tasks of the need would fit on free resources.
     """
 
     most: int
@@ -36,7 +36,7 @@ class Request(NamedTuple):
 
 
 class RoomMaker:
-    """The three ways to start a unit now, combined with the topology of a gang."""
+    """A helper that starts a unit by placing, pausing or preempting, within a gang's topology."""
 
     def __init__(self, model: Model, placer: Placer, pauser: Pauser, preemptor: Preemptor) -> None:
         self._model = model
@@ -45,7 +45,7 @@ class RoomMaker:
         self._preemptor = preemptor
 
     def make(self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]) -> int:
-        """Return how many tasks have found room. The caller takes back a part of a gang."""
+        """Return how many tasks have found room. The caller must undo a partly placed gang."""
         if not wait.need.same:
             return self._anywhere(wait, verdict, request, pools)
         model, mark = self._model, self._model.mark()
@@ -84,7 +84,10 @@ class RoomMaker:
     def _price(
         self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]
     ) -> Price | None:
-        """Try to make room for a gang in some pools, and take it back. Return None on failure."""
+        """Return the price of making room for a gang in `pools`, or None if the gang cannot fit.
+
+        The trial is undone before returning.
+        """
         model, budget, mark = self._model, self._preemptor.budget, self._model.mark()
         trial, spent = replace(verdict, victims=[], declined={}), replace(budget.spent)
         placed = self._anywhere(wait, trial, request, pools)
@@ -102,16 +105,17 @@ class RoomMaker:
         verdict.is_entitled = request.is_entitled
         more, mark = request.most - placed if wait.need.gang else request.more, model.mark()
         if request.is_reserved:
-            # Nothing is killed for work that the order can start on the free resources elsewhere.
+            # Do not evict tasks if the need can start on free resources outside the reservation.
             if not request.has_room_elsewhere:
                 placed += self._preemptor.evict(wait, verdict, more, pools)
             return placed
-        # Nothing is paused for the tasks that the framework could have started.
+        # Do not pause anything for tasks that would fit on resources that the framework declined.
         borrowing = self._pauser.lend(wait, more - sum(verdict.declined.values()), pools)
         if placed + borrowing >= wait.together:
             return placed + borrowing
         model.undo(mark)
-        # Waiting for the victims of another need takes about as long as preempting, and loses less.
+        # Wait to borrow CPUs once another need's victims have exited. That takes about as long as
+        # preempting, and loses less work.
         if not wait.paid and self._pauser.can_lend_later(wait, wait.together - placed, pools):
             return placed
         return placed + self._preemptor.preempt(wait, verdict, more, pools)

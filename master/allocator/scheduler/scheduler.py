@@ -35,11 +35,13 @@ from mesos_py.victims import OFF, POLICIES, VictimPolicy
 MakePolicy: TypeAlias = Callable[[ClusterView, Headroom, Sequence[Wait], float], Policy]
 
 _MIN_INTERVAL_S: Final = 0.05
-# A scheduler that uses transactions may take this long to find its booking.
+# The minimum time to hold a ready booking. A scheduler that uses transactions may take this long to
+# find its booking.
 _MIN_HOLD_S: Final = 1.0
-# A pass that reads the tasks of more agents counts as a round even if it preempts nothing.
+# A pass that reads the tasks of more than this many agents counts as a preemption round, even if it
+# preempts nothing.
 _MANY_AGENTS: Final = 100
-# With more waiting tasks, checking for plenty of room would cost as much as a pass.
+# Above this many waiting tasks, checking whether a pass can be skipped costs as much as the pass.
 _MAX_ROOMY_TASKS: Final = 500
 _RANK: Final = attrgetter("rank")
 _PLACED: Final = (State.READY, State.FREEING)
@@ -109,7 +111,7 @@ class Scheduler:
     ) -> list[str]:
         """Run a pass if one is due. Return the agents that need an allocation cycle.
 
-        `rules` must be at the start of a cycle, and is left so.
+        `rules` must have no charges since `Headroom.begin`, and is returned to that state.
         """
         is_due = now_s >= self.wake_s or bool(self.is_stale and rules.holds.lent)
         if not (self._roster.with_needs or self.calendar or self.notices or self.waits or is_due):
@@ -149,7 +151,7 @@ class Scheduler:
         return results.calendar_of(done)
 
     def refresh(self, view: ClusterView, now_s: float) -> None:
-        """Compare the needs with the holdings."""
+        """Update the waiting needs from the frameworks' declared needs and current holdings."""
         self._is_changed |= self.waits.refresh(view, now_s, self.guesses, self._on_failure)
 
     def claimed(self, contender: Contender, need_name: str, grant: Grant) -> None:
@@ -171,16 +173,16 @@ class Scheduler:
                 self.notices.ended(revocation)
 
     def current(self, rules: Headroom, now_s: float) -> list[Wait]:
-        """Return the waits that count: those of admitted frameworks that have not lapsed."""
+        """Return the waiting needs of admitted frameworks, except for lapsed needs."""
         unadmitted, left_s = rules.admission.waiting, now_s - self._options.revocation_patience_s
         return [
             wait
             for wait in self.waits
             if wait.lapsed_until_s <= now_s
             and wait.contender.framework_id not in unadmitted
-            # A plan asks before its waits and guesses have followed the removal of a framework.
+            # The plan allocator may call this before the waits of a removed framework are dropped.
             and self._roster.contender(*wait.contender.pair) is wait.contender
-            # What was preempted for a framework outlasts a short disconnection.
+            # A framework keeps the resources preempted for it during a short disconnection.
             and (wait.away_s == math.inf or (wait.paid and wait.away_s > left_s))
         ]
 
@@ -197,9 +199,11 @@ class Scheduler:
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
             return False
         if rules.has_rules and any(wait.contender.watching for wait in waits):
-            return False  # Its outlook tells a watcher not to commit what a rule would refuse.
+            # A shared-state scheduler needs the pass's outlook to avoid claims that a rule would
+            # refuse.
+            return False
         if self._roster.is_alone() and len(waits) == len(waits[0].contender.needs) == 1:
-            # It is first in line when a rival arrives.
+            # Record a booking time, so that this need is first in line when a competitor arrives.
             waits[0].booked_s = min(waits[0].booked_s, now_s)
             return True
         until_s = min(wait.since_s for wait in waits) + self._options.revocation_patience_s
@@ -242,7 +246,7 @@ class Scheduler:
         preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
         done = Pass(model, self.vacancies, preemption)
         done.pauser.begin()
-        # What is on its way out no longer counts against its owner's share.
+        # Tasks that are about to exit no longer count against their owner's share.
         agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
         for agent_id in dict.fromkeys(agent_ids):
             for unit in units.on(agent_id) if agent_id not in self.preempting else ():
@@ -255,7 +259,8 @@ class Scheduler:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
         self.waiting_since_s = min((each.since_s for each in done.verdicts), default=math.inf)
-        # A transaction may have started work on account of a pause that is still to be fetched.
+        # Keep the pauses that the master has not fetched yet, because a transaction may already
+        # have started work on their CPUs.
         self.pauses = {key: each for key, each in self.pauses.items() if each.until_s is not None}
         self.pauses |= {(each.framework_id, each.task_id): each for each in done.pauser.changes()}
         units = done.model.units
@@ -273,7 +278,7 @@ class Scheduler:
         wake_s = max(done.wake_s, self._round_s)
         has_started = any(each.state in _PLACED for each in self.calendar)
         if has_started or self.notices or done.preemptor.budget.is_exceeded or wake_s <= now_s:
-            # No event reports that a framework has used a whole offer.
+            # Poll, because no event reports that a framework has used a whole offer.
             wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
         self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)
 
@@ -323,7 +328,8 @@ class Scheduler:
         ready = list(ready)
         wait.ready_s = min(wait.ready_s, now_s) if ready else math.inf
         hold_s = policy.hold_s if wait.paid else self._options.revocation_hold_s
-        # A framework that still has the offers may be collecting more.
+        # A need does not lapse while its bookings are all on offer, because the framework may be
+        # collecting offers.
         if now_s >= wait.ready_s + max(_MIN_HOLD_S, hold_s) and any(each.kept for each in ready):
             self.lapse(wait, now_s)
 
@@ -335,9 +341,10 @@ class Scheduler:
 
 
 def _share_waiting_time(waits: Iterable[Wait]) -> None:
-    """Credit each need with the wait of its user's lower-ranked needs.
+    """Credit each need with the waiting time of its user's lower-ranked needs.
 
-    Tasks would otherwise be preempted for those needs first, which this one would then preempt.
+    Otherwise a lower-ranked need would preempt tasks first, only to be preempted in turn by the
+    higher-ranked need.
     """
     earliest: dict[tuple[str, str], float] = {}
     entitled = sorted((wait for wait in waits if wait.entitled_s < math.inf), key=_RANK)

@@ -44,11 +44,12 @@ class Key(NamedTuple):
 class Node:
     """A consumer, role, user or framework, with the totals of everything below it.
 
-    `held` excludes offers. It includes the tasks for which a pass has just found room.
-    `placed` is the part of those on whose account no running task may be preempted: all of a
-    user's, and otherwise those without earlier victims. `want` includes `held`.
-    `paused` is the part of the held CPUs that is lent. `reserved` is the sum of a role's advance
-    reservations that are due. `protected` is the larger share, if past usage gives it two.
+    `held` excludes offers. It includes the tasks for which a pass has just found room. `placed` is
+    the part of these new tasks that must not cause a running task to be preempted: all new tasks
+    for a user node, and for other nodes the new tasks without earlier victims. `want` includes
+    `held`. `paused` is the part of the held CPUs that is lent. `reserved` is the sum of a role's
+    advance reservations that are due. `protected` is the larger share, if past usage gives the node
+    two shares.
     """
 
     key: Key
@@ -107,7 +108,10 @@ class Node:
         return any(self.held.get(name, 0) > 0 for name in names)
 
     def is_within_guarantee(self, names: Iterable[str]) -> bool:
-        """Return whether the guarantee names some of these resources, and covers those it names."""
+        """Return whether usage is within the guarantee for each of `names` that is guaranteed.
+
+        The result is false if none of the resources is guaranteed.
+        """
         named = [name for name in names if name in self.guarantee]
         taken = {name: self.held.get(name, 0) + self.unused_below(name) for name in named}
         return bool(named) and covers(self.guarantee, taken)
@@ -237,7 +241,8 @@ class ShareTree:
                 each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
                 each.share = dict.fromkeys(plain, 0) | least(plain, share)
             for user in (each for each in _below(node) if each.key.kind == "user"):
-                # One user's frameworks have the same past, and share what the user may keep.
+                # Past usage does not distinguish a user's frameworks. They divide the user's share
+                # or, if larger, the user's protected holdings.
                 kept = {n: min(m, user.protected_share(n)) for n, m in user.held.items()}
                 own = {name: max(m, kept.get(name, 0)) for name, m in user.share.items()}
                 for each, share in _shares(user, own, keep_idle=keep_idle, with_past=False):
@@ -268,7 +273,8 @@ def _shares(
                 for number, each in enumerate(node.children)
                 if (floor := each.floor(name))
             }
-            # Past usage is divided along with the rest, but cannot be given back.
+            # Add past usage to the amount being divided. It is also a floor for each child, because
+            # past usage cannot be redistributed.
             children = enumerate(node.children) if with_past else ()
             past = {number: each.past.get(name, 0) for number, each in children if each.past}
             for number, milli in past.items():
@@ -284,7 +290,7 @@ def _shares(
 def _divide_above_floors(
     amount: int, wants: Mapping[int, int], weights: list[int], floors: Mapping[int, int]
 ) -> dict[int, int]:
-    """Divide by weight, then raise those below their floor and divide the rest again."""
+    """Divide by weight, then raise the entries below their floor and divide the rest again."""
     raised: dict[int, int] = {}
     while True:
         others = {number: want for number, want in wants.items() if number not in raised}

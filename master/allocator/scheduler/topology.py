@@ -25,21 +25,21 @@ def within(model: Model, wait: Wait, pools: Sequence[Pool], agents: Mask) -> lis
 
 
 def last_value(model: Model, wait: Wait) -> str | None:
-    """Return the value of the agents on which the last pass booked a gang, if it has one."""
+    """Return the attribute value shared by a gang's last booked agents, or None."""
     hosts = (model.site(each).agent.host for each in wait.agents if model.has_agent(each))
     values = {host.value_of(wait.need.same) for host in hosts}
     return values.pop() if len(values) == 1 else None
 
 
 def areas_with_room(model: Model, wait: Wait, seats: Counter[str | None]) -> list[Mask]:
-    """Return the areas with `seats` for the whole gang: its last one, then the tightest fit."""
+    """Return the areas with room for the whole gang: its previous area, then by tightest fit."""
     areas, last = model.policy.reach.areas(wait.need.same), last_value(model, wait)
     values = (value for value in areas if seats[value] >= wait.together)
     return [areas[value] for value in sorted(values, key=lambda v: (v != last, seats[v]))]
 
 
 def areas_to_free(model: Model, wait: Wait, seats: Counter[str | None], agents: Mask) -> list[Mask]:
-    """Return the areas that could hold a gang: its last one, then those with the most `seats`."""
+    """Return the areas large enough for a gang: its previous area, then by most free `seats`."""
     reach, last = model.policy.reach, last_value(model, wait)
     areas = reach.areas(wait.need.same)
     rooms = reach.rooms(wait.contender, wait.need, model.policy.agents_for(wait) & agents)

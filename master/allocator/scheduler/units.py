@@ -74,7 +74,7 @@ class Unit:
 
 
 class Survey(NamedTuple):
-    """A first look at some agents, which spares most needs a search for victims.
+    """A summary of the tasks on some agents, which lets most needs skip the search for victims.
 
     Attributes:
         yielding: The roles and users with tasks that are preemptible or below priority 0.
@@ -107,7 +107,8 @@ def ready_without(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> int:
 def keeps_minimum(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> bool:
     """Return whether enough of a service's instances are ready without the stopped units."""
     ready = ready_without(instances, stopped)
-    # Scaling restarts nothing, so the newest instance has the current minimum.
+    # Scaling does not restart instances, so only the newest instance is sure to have the current
+    # `min_ready`.
     return ready >= max(1, max(instances, key=lambda each: each.since_s).unit.min_ready)
 
 
@@ -119,7 +120,7 @@ class Units:
         killed_s: When earlier passes first saw each killed task.
 
     Attributes:
-        killed_s: The same for the next pass.
+        killed_s: When each killed task was first seen, to hand to the next pass.
     """
 
     def __init__(

@@ -11,7 +11,7 @@ from master.allocator.scheduler.reach import Mask, Reach
 from mesos_py.allocation import AgentRow, ClusterView
 from mesos_py.resources import Resources
 
-# The most kinds of work, each a size and a set of agents, that have an index.
+# The maximum number of indexes. There is one for each combination of task size and agent set.
 _MAX_KINDS: Final = 256
 
 
@@ -24,10 +24,11 @@ class Vacancies:
     def __init__(self, agents: Mapping[str, AgentRow]) -> None:
         self._agents = agents
         self._changes: list[str] = []
-        # By kind of work: the agents, and how many of the changes they reflect.
+        # By kind of work: the candidate agents, and how many entries of `_changes` have been
+        # applied.
         self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
         self._rotation = 0
-        # What has been read from the ledger since the last call of `changed`.
+        # Each agent's unallocated resources, cached until the next call of `changed`.
         self._unallocated: dict[str, Quantities] = {}
 
     def changed(self, agent_ids: Iterable[str]) -> None:
@@ -86,7 +87,7 @@ class Vacancies:
 def _unallocated(view: ClusterView, agent_id: str) -> Quantities:
     try:
         found, offers = view.free(agent_id).plain.scalars, view.on_offer(agent_id)
-    except Exception:  # A cycle reports the record that cannot be read.
+    except Exception:  # The allocation cycle reports unreadable records.
         return {}
     for offer in offers:
         add(found := dict(found), (offer.resources + offer.reserved).plain.scalars)

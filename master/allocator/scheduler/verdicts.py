@@ -44,7 +44,7 @@ class Verdict:
     ahead: Booking | None = None
 
     def block_like(self, same: Verdict) -> None:
-        """Take the reasons of an earlier, blocked need of the same kind."""
+        """Copy the reasons of an earlier, blocked need of the same kind."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
         self.limit_to_borrow_s = same.limit_to_borrow_s

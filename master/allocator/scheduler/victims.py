@@ -1,4 +1,4 @@
-"""Choose the cheapest running units whose end makes room for a waiting need."""
+"""Choose the cheapest running units to preempt for a waiting need."""
 
 from __future__ import annotations
 
@@ -21,12 +21,14 @@ from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap
 from mesos_py.victims import Victim, VictimPolicy
 
-# The agents that one pass may search, beyond a few for each task that it makes room for.
+# One pass may search _MAX_SEARCHES agents, plus _SEARCHES_PER_TASK for each task that it makes room
+# for.
 _MAX_SEARCHES: Final = 2000
 _SEARCHES_PER_TASK: Final = 4
-# How many large victims a search tries out as its first.
+# The maximum number of large victims that a search tries as its starting point.
 _MAX_LARGE_STARTS: Final = 3
-# The other agents on which victims are sought if only a limit or guarantee is in the way.
+# The maximum number of other agents to search for victims if only a limit or guarantee blocks the
+# task.
 _MAX_REMOTE: Final = 32
 
 
@@ -34,11 +36,12 @@ class Price(NamedTuple):
     """What preempting a unit, or a set of units, costs. The fields are compared in order.
 
     Attributes:
-        tier: Whether it needs a new notice, is a last resort or harms a service, and the plan's
+        tier: Whether the unit needs a new notice, is a last resort or harms a service, and the
+            plan's
             order.
         cost: The result of the victim policy.
-        deficit: How far its user would fall below its share. This and `work` break ties.
-        work: Its resources times its age.
+        deficit: How far the unit's user would fall below its share. This and `work` break ties.
+        work: The unit's resources times its age.
     """
 
     tier: tuple[int, ...]
@@ -64,7 +67,7 @@ class Choice(NamedTuple):
 
 
 class _Attempt(NamedTuple):
-    """The tasks that found room, their victims, and those of the victims that were taken first."""
+    """The result of one attempt: the tasks placed, all victims, and the starting victims."""
 
     placed: int
     victims: list[Choice]
@@ -74,17 +77,18 @@ class _Attempt(NamedTuple):
         return -self.placed, total_price(self.victims)
 
 
-# The price, the agent's position, the tasks placed when the entry was made, and the victims.
+# Each heap entry has the price, the agent's index, the number of tasks placed when the price was
+# computed, and the victims.
 _Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
 
 
 @dataclass(slots=True)
 class Budget:
-    """What is left of one pass's searches, and what it has preempted so far."""
+    """The number of searches that a pass has left, and the amount that it has preempted."""
 
     searches: int = _MAX_SEARCHES
     spent: Spent = field(default_factory=Spent)
-    # Whether the searches or the operator's pace have kept a need from being served.
+    # Whether the search limit or the preemption rate limit has kept a need from being served.
     is_exceeded: bool = False
 
 
@@ -99,33 +103,44 @@ class Search:
         self._claim = claim
         self._budget = budget
         self._victim_policy = victim_policy
-        # The permitted victims that would make room for several tasks.
+        # The permitted victims that are large enough to make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
-        # What was decided before any victim was taken. A gang comes up on each of its agents.
+        # Cache which units may be preempted while the model is unchanged, because a gang is
+        # examined once on each of its agents.
         self._mark = model.mark()
         self._refused: set[Hashable] = set()
         self._permitted: set[Unit] = set()
-        # The causes of all permitted victims, and those that every attempt may rely on.
+        # `_seen` has the causes of all permitted victims. `_causes` has the causes that every
+        # attempt starts with.
         self._seen: set[Cause | None] = set()
         self._causes: list[Cause | None] = []
-        # Whether an attempt has left room that costs nothing to the needs that come first.
+        # Whether an attempt skipped room that needs no preemption, because other needs come first.
         self._has_left_room = False
         self._sites: Sequence[Site] = ()
         self._roomy: Site | None = None
 
     def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
-        """Make room for up to `count` tasks, or all of a gang. Return how many, and the victims."""
+        """Make room for up to `count` tasks, or for a whole gang.
+
+        The first attempt greedily places each task where its victims are cheapest. Further attempts
+        start by stopping large victims, which may make room for several tasks at once. The attempt
+        that places the most tasks wins, and the lower price breaks ties.
+
+        Returns the number of tasks placed and their victims.
+        """
         model, mark = self._model, self._model.mark()
         self._sites = sites
         best = self._attempt(sites, count, [])
         if self._has_left_room and self._claim.may_take(self._seen):
-            # Room that ending tasks make is the need's if it could preempt other tasks instead.
+            # The need has the right to preempt, so let it use the resources of exiting tasks
+            # instead.
             model.undo(mark)
             self._causes = list(self._seen)
             best = self._attempt(sites, count, [])
         if not best.placed and self._large and self._wait.together > 1:
-            # A large victim may have used up what its owner can lose before the gang was whole.
+            # A large victim may have taken its owner down to its share before the whole gang had
+            # room. Retry without large victims.
             model.undo(mark)
             self._spared = set(self._large)
             best = self._attempt(sites, count, [])
@@ -164,7 +179,8 @@ class Search:
         causes = [*self._causes, *(each.cause for each in first)]
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
-            # Prices only rise, so an old entry is checked again when it comes first.
+            # Prices only rise, so an outdated entry is repriced only when it reaches the top of the
+            # heap.
             if seen != placed:
                 self._enqueue(queue, sites[number], number, placed)
                 continue
@@ -186,7 +202,7 @@ class Search:
             self._budget.searches += _SEARCHES_PER_TASK
             heapq.heappush(queue, (_FREE, number, -1, []))
             if any(len(each.unit.tasks) > 1 for each in victims):
-                # The gang has freed other agents too, so their prices have fallen.
+                # Preempting a gang frees resources on other agents too, so reprice all agents.
                 queue = [(_FREE, each, -1, []) for each in range(len(sites))]
         if wait.need.gang and (placed < count or not self._claim.may_take(causes)):
             return _Attempt(0, [], first)
@@ -199,7 +215,7 @@ class Search:
     def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
         """Return whether new notices must wait for a later round. A gang is never split."""
         policy, wait = self._model.policy, self._wait
-        # An advance reservation must start on time.
+        # The rate limit does not apply to an advance reservation, which must start on time.
         paced = (each for each in victims if each.is_new and each.cause is not Cause.RESERVATION)
         if not any(paced) or (wait.need.gang and not is_first):
             return False
@@ -240,7 +256,10 @@ class Search:
         return self._cheapest_of(site, options, denied)
 
     def _lacking(self, site: Site) -> Quantities:
-        """Return what an agent lacks for a task or a rule denies, or else all of the task."""
+        """Return the resources that a task lacks on an agent, or that a hard rule denies.
+
+        If there are none, the task's whole size is returned.
+        """
         model, wait = self._model, self._wait
         most = model.rules.maxima(wait.contender, site.agent) if model.rules.has_rules else {}
         denied = {name: milli for name, milli in wait.size.items() if milli > most.get(name, milli)}
@@ -267,8 +286,8 @@ class Search:
         best = self._enough(site, options)
         if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
             return best
-        # Cheap small units may add up to more than a large one. And a large unit that goes first
-        # may use up what its owner can lose. So other orders are tried too.
+        # Try other orders too. Several cheap, small units may cost more than one large unit, and a
+        # large unit that goes first may use up all that its owner can lose.
         supply = {each.unit: self._supply(each.unit, site, lacking) or 1e-9 for each in options}
         orders = (
             sorted(
@@ -283,7 +302,8 @@ class Search:
     def _sharing_rules(self, site: Site) -> list[Site]:
         """Return the agents whose tasks count against the same limits and guarantees as a site.
 
-        Victims there help equally on every agent with room, so only one such agent considers them.
+        Victims on these agents help equally on every agent with room, so only one such agent
+        considers them.
         """
         if not self._model.rules.has_rules or self._roomy not in (None, site):
             return [site]
@@ -310,7 +330,8 @@ class Search:
         model, mark, picked = self._model, self._model.mark(), list[Choice]()
         fits = False
         for option in options:
-            # Each victim brings its owner closer to its share, so the right is checked again.
+            # Check the right to preempt again, because each victim brings its owner closer to its
+            # share.
             choice = self._choice(option.unit, site, self._lacking(site)) if picked else option
             if choice is not None:
                 model.stop(choice.unit)
@@ -359,7 +380,12 @@ class Search:
         return Choice(unit, right.cause, Price(tier, *costs))
 
     def _harm(self, unit: Unit) -> int:
-        """Rank batch work, then instances that are unready, spare, needed, and a service's last."""
+        """Rank the harm of preempting a unit, from 0 to 4.
+
+        Batch work is 0. A service instance is 1 if it is not ready, 2 if the service keeps its
+        minimum without it, 3 if the service falls below its minimum, and 4 if it is the last ready
+        instance.
+        """
         task, model = unit.first, self._model
         if not task.unit.service:
             return 0
@@ -373,7 +399,8 @@ class Search:
     def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
         """Return whether a unit runs in an advance reservation of another role, on another agent.
 
-        On the reserved agent itself, the freed resources would be closed to the need.
+        `site` itself needs no check, because the need could not use reserved resources that are
+        freed there.
         """
         model, role = self._model, self._wait.contender.role
         agents = (model.site(task.agent_id).agent for task in unit.tasks)
@@ -422,7 +449,9 @@ class Search:
     def _is_worth_starting_with(self, unit: Unit) -> bool:
         """Return whether a unit may make room for several tasks, and may be the first victim."""
         if unit.first.unit.service and unit not in self._permitted:
-            return False  # It may be permitted only after its owner's batch work.
+            # This service instance may become a valid victim only after its owner's batch work is
+            # preempted.
+            return False
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
 

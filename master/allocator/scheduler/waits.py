@@ -1,4 +1,4 @@
-"""Track each need that has waiting units. These records are all that passes remember."""
+"""Track each need that has waiting units, with the state that carries over between passes."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from mesos_py.resources import Resources
 # How long a need is ignored after its framework has left a ready booking unused.
 LAPSE_S: Final = 300.0
 
-# Of a framework's waiting needs that differ only by name, this many are examined. The others take
-# their places as these start.
+# A pass examines at most this many of a framework's waiting needs that differ only by name. The
+# remaining needs move up as earlier needs start.
 _MAX_ALIKE: Final = 100
 
-# The framework and role, the need's name and size, and its position among needs that share those.
+# The contender, the need's name and size, and an index that distinguishes otherwise equal keys.
 _Key: TypeAlias = tuple[Contender, str, Resources, int]
 
 
@@ -43,15 +43,15 @@ class Wait:
         is_guess: Whether the need is a `Guess`.
         has_grown: Whether more units wait than at the last pass, which outdates earlier declines.
         since_s: When the master first saw the need wait.
-        served_s: When a pass last found room for any work of its user, if it has since then.
+        served_s: When a pass last found room for the same user's work during this wait.
         entitled_s: Since when the need has been blocked although it is within its share.
         paid: The units for which tasks were preempted, and which have not started yet.
-        preempted_s: When the last of those tasks got notice. Infinite if they only left room.
-        freeing: Those of the paid units whose victims have not exited yet.
+        preempted_s: When the last victim got notice, or infinity if no notice was needed.
+        freeing: The paid units whose victims have not exited yet.
         deficit: What guarantees lacked before that preemption. The paid units need not repay it.
         booked_s: When the need booked a start, which it keeps until a unit starts.
         turn: The position of that booking in the last pass, which orders equal `booked_s`.
-        start_s: That start, if time limits make it certain.
+        start_s: The booked start, if time limits make it certain.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
@@ -106,7 +106,7 @@ class Wait:
 
     @property
     def kind(self) -> Hashable:
-        """What the need has in common with the others of its queue, which is examined only once."""
+        """A key shared by interchangeable needs. A pass skips the rest once one is blocked."""
         return self.contender, _kind_of(self.need, self.count)
 
     def update(self, need: Need, count: int, covered: int) -> None:
@@ -142,7 +142,8 @@ class Waits:
         self._roster = roster
         self._waits: dict[_Key, Wait] = {}
         self._unmet: dict[Contender, _Unmet] = {}
-        # What each framework holds, unless a task has ended since the last refresh.
+        # Each framework's expected holdings. Lower actual holdings mean that a task has exited
+        # since the last refresh.
         self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
@@ -171,7 +172,9 @@ class Waits:
                 on_failure(contender.framework_id, error)
                 continue
             if not covers(held, expected.get(contender, {})):
-                contender.launched.clear()  # Any of those tasks may be the one that has ended.
+                # A task has exited and its need is unknown, so the launch counts are no longer
+                # valid.
+                contender.launched.clear()
             self._expected[contender] = dict(held)
             inputs = contender.needs, dict(held), dict(contender.launched)
             found = known.get(contender)
@@ -214,7 +217,11 @@ class Waits:
 def _first_waiting(
     needs: Sequence[Need], held: Quantities, launched: Mapping[str, int]
 ) -> list[tuple[Need, int, list[str]]]:
-    """Return the waiting needs to examine, each with its count and the names of those behind it."""
+    """Return the waiting needs that a pass should examine.
+
+    Each entry has the need, its number of waiting units, and the names of the similar needs that
+    are queued behind it and not examined.
+    """
     found: list[tuple[Need, int, list[str]]] = []
     alike: dict[Hashable, list[list[str]]] = {}
     for need, count in zip(needs, unmet(needs, held, launched), strict=True):

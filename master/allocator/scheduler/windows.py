@@ -35,7 +35,10 @@ def amounts_of(window: Window, agent: AgentRow) -> Quantities:
 
 
 def in_the_way(agent: AgentRow, role: str, ends_s: float, now_s: float) -> list[Window]:
-    """Return the windows of others that a task would run into. `ends_s` may be infinite."""
+    """Return the maintenance and other roles' reservations that a task would run into.
+
+    `ends_s` is infinite for a task without a time limit.
+    """
 
     def is_reached(window: Window) -> bool:
         if ends_s < math.inf:
@@ -46,7 +49,7 @@ def in_the_way(agent: AgentRow, role: str, ends_s: float, now_s: float) -> list[
 
 
 def lie_ahead(agent: AgentRow, role: str, now_s: float) -> bool:
-    """Return whether an agent has windows of others that have not ended."""
+    """Return whether maintenance or another role's reservation is under way or scheduled."""
     return any(each.end_s > now_s and not is_for(each, role) for each in agent.windows)
 
 
@@ -58,7 +61,7 @@ def open_to(agent: AgentRow, role: str, now_s: float, notice_s: float) -> list[W
 def unused(
     agent: AgentRow, windows: Iterable[Window], loads: Sequence[Load], time_s: float
 ) -> dict[str, int]:
-    """Return the part of some windows that the tasks of their roles will not fill at a time."""
+    """Return the resources of `windows` that their roles' tasks will not be using at `time_s`."""
     by_role: dict[str, dict[str, int]] = {}
     for window in windows:
         add(by_role.setdefault(window.role, {}), amounts_of(window, agent))
@@ -90,7 +93,7 @@ def kept_by(
 
 
 def describe(windows: Iterable[Window], now_s: float) -> str:
-    """Say what an agent is booked for, and which time limit would end before that."""
+    """Describe what an agent is booked for, and which time limit would end before that."""
     first = min(windows, key=lambda each: each.start_s)
     what = f"advance reservation {first.name!r}" if first.role else "maintenance"
     left_s = first.start_s - now_s
