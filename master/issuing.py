@@ -27,7 +27,8 @@ class Issuing:
         ):
             raise InvalidValue("--issuer-file", source, "requires --security-dir")
         self._pair = read_pair("--issuer-file", flags.issuer_file)
-        # Servers limit only the issuers that carry the mark to the principals of daemons.
+        # Require an issuer that is marked for daemons. Servers would accept any principal from an
+        # unmarked issuer.
         if not certificates.is_daemon_issuer(self._pair.certificate.subject):
             raise InvalidValue("--issuer-file", source, "is not from `mesos-py setup master`")
         self._host = checked_host("--hostname", hostname)

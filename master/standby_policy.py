@@ -23,9 +23,10 @@ _RETRY_S: Final = 5.0
 
 
 def is_rolled_back(stored: Revision, cached: Revision) -> bool:
-    """Return whether ZooKeeper was restored to before `cached`, whose revocations must stay.
+    """Return whether ZooKeeper was restored to a policy older than `cached`.
 
-    A lower version alone does not tell, because versions start again in a rebuilt cluster.
+    If so, the certificate revocations in `cached` must be kept. A lower version alone is no proof,
+    because versions start again in a rebuilt cluster.
     """
     is_earlier = stored.applied.nanoseconds <= cached.applied.nanoseconds
     return stored.version < cached.version and is_earlier

@@ -1,4 +1,4 @@
-"""Keep a standby's position file up to date, so that it notices a loss as soon as it is elected."""
+"""Keep a standby's position file current, so that it detects a lost registry once elected."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from mesos_py.v1.registry_pb2 import Cluster, Position
 log = logs.get("master.identity")
 
 _FIRST_POLL_S: Final = 1.0
-# Under a leader of an older release, each poll searches the whole registry.
+# Polls back off to this interval, because under a leader of an older release each poll searches the
+# whole registry.
 _MAX_POLL_S: Final = 30.0
 
 

@@ -135,7 +135,7 @@ class Term:
         self.shell.rearm()
 
     def check_registry(self) -> None:
-        """Compare a durable registry with this master's memory. Call once, before serving."""
+        """Check a durable registry against the remembered position. Call once, before serving."""
         c = self.shell.core.cluster
         if c.options.durable:
             c.identity.on_change = self._on_identity_change

@@ -132,7 +132,7 @@ class LeaderState:
 async def serving(
     guard: Guard, context: Context, realm: Realm, *, for_jobs: bool = False
 ) -> AsyncIterator[Caller]:
-    """Serve a call that needs a login if `realm` or the operator API does."""
+    """Authenticate and serve a call. A login is needed if `realm` or the operator API needs one."""
     protected = realm if realm in guard.realms else Realm.OPERATOR
     caller = await require_caller(guard, protected, context, for_jobs=for_jobs)
     try:
@@ -196,7 +196,8 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         self, request: transfer_pb2.PutUploadRequest, context: Context
     ) -> transfer_pb2.PutUploadResponse:
         async with serving(self._guard, context, Realm.FRAMEWORKS) as caller:
-            # Clients send standbys their copies, so that a job is safe from its submission on.
+            # Standbys accept durable uploads too, so that a job's files survive a failover right
+            # after submission.
             if self._leader_state.operator is None and not request.durable:
                 raise self._leader_state.not_leader()
             return await self._uploads.put(request, caller)

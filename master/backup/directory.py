@@ -18,7 +18,7 @@ from mesos_py.v1.backup_pb2 import Header
 
 log = logs.get("master.backup")
 
-# Backups leave a tenth of the disk free, but no more than this.
+# Backups leave a tenth of the disk free, or this many bytes if that is less.
 MAX_RESERVE_BYTES: Final = 5 << 30
 # The number orders the files, because the clock can jump.
 _NAME: Final = re.compile(r"registry-(\d+)-\d{8}T\d{6}Z\.backup")
@@ -51,7 +51,10 @@ def add(directory: Path, header: Header, size: int, chunks: Iterator[bytes], kee
 
 
 def _supersedes(new: Header, old: Header) -> bool:
-    """Return whether `new` may rotate `old` away. The backup of a lost registry must not."""
+    """Return whether the backup `new` allows `old` to be deleted.
+
+    A backup taken after the registry was lost must not replace the backups from before the loss.
+    """
     return new.cluster_id == old.cluster_id and (new.jobs > 0 or old.jobs == 0)
 
 

@@ -173,7 +173,7 @@ def _size(file: IO[bytes]) -> int:
 
 
 def _chunks(file: IO[bytes], size: int) -> Iterator[bytes]:
-    # pread, because an upload's descriptor shares its position with the store's.
+    # Use pread, because the descriptor shares its file position with the upload store.
     for offset in range(0, size, CHUNK_BYTES):
         yield os.pread(file.fileno(), min(CHUNK_BYTES, size - offset), offset)
 

@@ -69,7 +69,8 @@ async def restore(term: Term, request: RestoreRequest, caller: Caller) -> Restor
         return RestoreResponse(done=True, policy_differs=policies[0] != policies[1])
     if not request.force:
         restoring.require_replaceable(current, backup, suspect=term.registry_suspect)
-    # After the commit, an error in this step would stop every new leader.
+    # Test the policy merge now. After the commit, an error in the merge would stop every new
+    # leader.
     policy_after_restore(*policies)
     if not request.check_only:
         details = {"restoration": backup.restoration_id, "jobs": backup.jobs}

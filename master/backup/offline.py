@@ -62,7 +62,8 @@ def restore(place: Place, source: file.Backup, snapshot: Snapshot, *, force: boo
             raise InvalidValue("--work-dir", "", reason)
         if not force:
             restoring.require_replaceable(asyncio.run(_read(place)), snapshot)
-        # The master's limits are unknown here, and it has accepted these uploads before.
+        # Apply no size limits: the master's flags are unknown here, and a master has accepted these
+        # uploads before.
         uploads = store.UploadStore(place.work_dir, UploadFlags(*[sys.maxsize] * 3))
         stack.callback(uploads.close)
         source.send_uploads(lambda part: uploads.put(part, 0.0)[0])

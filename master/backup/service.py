@@ -65,7 +65,7 @@ class RegistryService(backup_pb2_grpc.RegistryServiceServicer):
         self, request: transfer_pb2.GetUploadRequest, context: Context
     ) -> AsyncIterator[transfer_pb2.UploadChunk]:
         async with serving(self._guard, context, Realm.AGENTS) as caller:
-            # Policies grant the masters' own principal nothing.
+            # Exempt other masters, because the ACLs grant their principal no permissions.
             if (caller.principal, caller.login.method) != _MASTER_LOGIN:
                 caller.require(Action.REGISTER_AGENTS)
                 caller.hold(Action.REGISTER_AGENTS)

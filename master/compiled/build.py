@@ -70,7 +70,7 @@ def _install(scratch: Path) -> None:
     for name in manifest.MODULES:
         stub = built / f"{name.replace('.', '/')}{manifest.SUFFIX}"
         shutil.copy(stub, manifest.DIRECTORY / f"{name}{manifest.SUFFIX}")
-    # Last, so that an interrupted build is never used.
+    # Write the stamp last, so that an interrupted build is never used.
     manifest.STAMP.write_text(manifest.fingerprint(scratch))
 
 

@@ -22,7 +22,7 @@ STAMP: Final = DIRECTORY / "fingerprint"
 GROUP: Final = "master.compiled.lib.modules"
 SUFFIX: Final = EXTENSION_SUFFIXES[0]
 
-# Modules outside this list cannot subclass the classes of these.
+# The modules to compile. Other modules cannot subclass the classes that they define.
 MODULES: Final = frozenset(
     f"{package}.{name}"
     for package, names in {

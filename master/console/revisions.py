@@ -21,7 +21,7 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 NO_POLICY: Final = "none"
-# Without a key, a caller could find a hidden quota by trying values.
+# The key for revision hashes. Without it, a caller could find a hidden quota by hashing guesses.
 _KEY: Final = secrets.token_bytes(16)
 
 
@@ -86,7 +86,7 @@ def _role(query: Query, call: op.Call) -> tuple[str, str]:
     return f"The policy of role {role!r}", latest
 
 
-# For each action: the name and latest revision of what it changes.
+# For each action, a function that returns the name and latest revision of the object being changed.
 SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
     op.Call.KILL_TASK: _task,
     op.Call.TEARDOWN: _framework,

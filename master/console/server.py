@@ -215,7 +215,7 @@ class Console:
         return await (posts[name](query, body) if name in posts else self._pages[name](query))
 
     async def _ticket(self, query: Query) -> Json:
-        # The page cannot see why a download fails, so try the file first.
+        # Check that the file is readable now, because the page cannot see why a download fails.
         await sandbox.size_of(query)
         file, now = sandbox.read_request(query, query.required("path")), query.operator.now()
         return {"ticket": self._downloads.issue(file, query.view.caller, now.monotonic_s)}
@@ -274,7 +274,7 @@ class Console:
                 call, query.view.caller, lambda: revisions.require_seen(query, call)
             )
         except Conflict:
-            # The page may have shown a cached revision.
+            # The conflict may come from a stale cached revision, so clear the cache.
             self._cache.clear()
             raise
         if spec.mutates:

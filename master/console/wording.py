@@ -68,7 +68,7 @@ def reason_of(status: pb.TaskStatus) -> str:
 
 
 def outcome(status: pb.TaskStatus) -> str:
-    """Say why a task is in its state. The status's own message is kept verbatim."""
+    """Explain why a task is in its state. The status's own message is kept verbatim."""
     reason, message = reason_of(status), status.message
     if status.HasField("healthy") and not status.healthy and not reason:
         reason = "It failed its health check"

@@ -177,7 +177,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
 
 
 def pause_findings(task: Task) -> list[str]:
-    """Say for whom a task is paused, if it is."""
+    """Name the work for which a task is paused, if the task is paused."""
     if task.pause is None or not task.is_paused:
         return []
     why = f": {task.pause.message}" if task.pause.message else ""

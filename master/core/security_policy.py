@@ -45,7 +45,7 @@ def distribute(c: Cluster, revision: sec.Revision, now: Now) -> None:
 
 
 def on_registered(c: Cluster, agent: Agent, call: agent_pb2.Call.Register, now: Now) -> None:
-    """Record the policy of an agent that has registered, and bring it up to date."""
+    """Record a registered agent's policy, and queue an update if the policy is outdated."""
     agent.policy = None
     if call.HasField("security_policy"):
         on_status(agent, call.security_policy)
@@ -83,7 +83,9 @@ def send_queued(c: Cluster, _: str, now: Now) -> None:
 def _queue_if_behind(c: Cluster, agent: Agent, now: Now) -> None:
     state, status = c.security, agent.policy
     if status is None or not status.digest or not agent.connected:
-        return  # It is too old for revisions, has no ACLs, or gets it when it returns.
+        # The agent is too old to support revisions, has no ACLs, or will get the revision when it
+        # reconnects.
+        return
     if not state.paused and (status.version or state.revision.version) and not is_current(c, agent):
         if not state.queue:
             c.timers.set(("security-policy", ""), max(now.monotonic_s, state.not_before_s))

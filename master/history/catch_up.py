@@ -56,7 +56,8 @@ class CatchUp:
             self._enqueue(agent.agent_id)
             self._dispatch()
         elif agent.has_history is not None or agent.agent_id.startswith(self._cluster.info.id):
-            # It first registered in this term. Other agents of older releases remain a gap.
+            # The agent first registered in this term, so there is nothing to copy. Other agents of
+            # older releases remain a gap in the history.
             self._copied.add(agent.agent_id)
 
     def request_all(self) -> None:
@@ -88,7 +89,7 @@ class CatchUp:
         await asyncio.gather(*self._copying.values(), return_exceptions=True)
 
     def uncopied(self) -> dict[str, float]:
-        """Map each agent that has not been copied to the time when it was lost, or infinity."""
+        """Map each agent whose history is not copied yet to when it was lost, or to infinity."""
         c = self._cluster
         found = dict.fromkeys(c.expected, math.inf)
         found.update((each, c.gone[each]) for each in c.gone.keys() - self._copied)
@@ -141,7 +142,8 @@ class CatchUp:
         c, agent_id = self._cluster, agent.agent_id
         query = await self._file.read(partial(store.next_query, agent_id=agent_id))
         page = await self._fetch(agent, query)
-        # A work directory has the records of its earlier agent IDs, and a clone those of others.
+        # Records may name other agent IDs: earlier IDs of this work directory or, in a cloned
+        # directory, the ID of another live agent.
         named = {each.task.agent_id.value for each in page.records} - {agent_id}
         foreign = {each for each in named if each in c.agents and c.agents[each].connected}
         now_s = self._clock.now().wall_s

@@ -53,12 +53,13 @@ _PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
-# Always true, but it lets SQLite seek within each period.
+# This condition is always true, but lets SQLite seek in the index within each period.
 _EACH_PERIOD: Final = f"""{OWN_PERIOD} IN (
     WITH RECURSIVE periods (period) AS (
         SELECT -1 UNION ALL SELECT ({_NEXT_PERIOD}) FROM periods WHERE period IS NOT NULL
     ) SELECT period FROM periods)"""
-# Index and condition. Left to itself, SQLite prefers the index that avoids a sort.
+# The index and the condition of each search. The index is explicit, because SQLite would prefer the
+# index that avoids a sort.
 _SEARCHES: Final = (
     ("by_launch", "task_id = :search"),
     ("by_name", "name = :search AND name != task_id"),

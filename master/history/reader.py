@@ -86,7 +86,8 @@ class HistoryReader:
         if query.since >= query.until:
             raise InvalidValue("since", query.since, "must be in the past, and before until")
         absent = bool(recorder.cluster.expected)
-        # Taken before the flush, so that a task that ends meanwhile is in one or both.
+        # Read the live tasks before the history is flushed, so that a task that ends in between is
+        # not missed.
         live = await _live_rows(recorder, now_s)
         report = await self._read(
             lambda db: queries.usage(db, query, live, caller), query.since, scan=True

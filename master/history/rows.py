@@ -58,7 +58,7 @@ class Profile(NamedTuple):
         return int.from_bytes(digest, signed=True)
 
     def seed(self) -> int:
-        """Return the checksum that the agent ID continues to give a launch's `origin`."""
+        """Return the initial CRC value for hashing an agent ID into a launch's `origin`."""
         return zlib.crc32(self.framework_id.encode(), self.kind)
 
 
@@ -133,7 +133,8 @@ class Encoder:
             self._shared.clear()
         profile = _profile(TASK if task.launched_wall_s else REJECTED, task.state, framework, task)
         resources = pb.Task(resources=task.resources.to_proto()).SerializeToString()
-        # Referring to the objects keeps their IDs from being reused.
+        # Keep the objects alive, so that their `id()` values are not reused while this entry is
+        # cached.
         pinned = framework.info, task.resources
         shared = self._shared[key] = profile, profile.key(), profile.seed(), resources, pinned
         return shared

@@ -63,8 +63,8 @@ SCHEMA: Final = Schema(
     """,
     "PRAGMA page_size = 16384; PRAGMA cache_size = -16384; PRAGMA wal_autocheckpoint = 256",
 )
-# An agent's duration excludes the messages to and from it. Keeping the master's end time if the two
-# are close keeps reports from changing when a launch is copied.
+# An agent's end time differs slightly from the master's because of message delays. If the two are
+# this close, the master's time is kept, so that copying a launch does not change reports.
 _CLOSE_S: Final = 5
 _CLOSE: Final = f"abs(ended - excluded.ended) < {_CLOSE_S}"
 _PRESUMED_STATES: Final = (
@@ -76,7 +76,7 @@ _PRESUMED_STATES: Final = (
 
 
 def corrects(estimate: str, recorded: str) -> str:
-    """Return the SQL condition under which an earlier end in one profile overrides another's.
+    """Return the SQL condition under which an agent's estimate overrides the recorded end time.
 
     A master only learns of a reboot afterwards, so its record includes the outage. The agent's
     estimate shortens such a record, but never replaces a result that the master has seen.
@@ -114,7 +114,7 @@ class Limits(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A period that the file did not record, during which a master led if it is `active`."""
+    """A period that the history file did not record. `active` means that a master was leading."""
 
     began_s: float
     ended_s: float
@@ -145,7 +145,7 @@ def add(db: Db, rows: Sequence[Row]) -> None:
         values[::width] = [
             int(row[2] * 1000) << _COUNTER_BITS | n & mask for n, row in enumerate(rows, first)
         ]
-        # An ID can be taken after the counter has wrapped. Repeating the upsert is harmless.
+        # A row ID can collide after the counter has wrapped. Retrying with new IDs is harmless.
         with contextlib.suppress(sqlite3.IntegrityError):
             insert_flat(db, _UPSERT, values, width)
             return
@@ -160,16 +160,16 @@ def _retention_time(db: Db, wall_s: float, elapsed_s: float) -> float:
     if (oldest_s := scalar(db, ends.format("ASC"))) is None:
         return 0.0
     stored_s = get_meta(db, "retention_time") or min(wall_s, scalar(db, ends.format("DESC")))
-    # Skipping ahead to the oldest record expires nothing.
+    # The clock may jump ahead to the oldest record's time, because that expires no record.
     time_s: float = min(wall_s, max(oldest_s, stored_s + elapsed_s * _CATCH_UP_RATE))
     set_meta(db, "retention_time", max(stored_s, time_s))
     return time_s
 
 
 def prune(db: Db, limits: Limits, wall_s: float, elapsed_s: float = 0.0) -> None:
-    """Delete the oldest launches beyond the limits, and remember up to when.
+    """Delete the oldest launches that exceed the limits, and record the cutoff time.
 
-    `elapsed_s` is the monotonic time since the last call that gave it.
+    `elapsed_s` is the monotonic time since the last call that passed `elapsed_s`.
     """
     now_s = _retention_time(db, wall_s, elapsed_s)
     until_s = 0.0
@@ -221,7 +221,7 @@ def advance(db: Db, agent_id: str, page: history_pb2.AgentPage, now_s: float) ->
 
 
 def mark_lost(db: Db, began_s: float, ended_s: float) -> None:
-    """Record that an agent cannot supply a period, if this file missed part of it too."""
+    """Record a gap in an agent's history, if the gap overlaps an outage of this file."""
     overlap = "SELECT max(ended) FROM outages WHERE ended > ? AND began < ?"
     if (until_s := scalar(db, overlap, began_s, ended_s)) is not None:
         set_meta(db, "lost_until", max(min(until_s, ended_s), get_meta(db, "lost_until")))

@@ -29,7 +29,7 @@ class Child:
         self._socket, theirs = socket.socketpair()
         with theirs:
             try:
-                # Its own session shields it from Ctrl-C, which is for the master to handle.
+                # A separate session shields the child from Ctrl-C, which the master handles.
                 self._process = subprocess.Popen(
                     COMMAND,
                     stdin=theirs.fileno(),

@@ -47,7 +47,7 @@ _EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
     (_LIST_JOBS, _NO_JOBS),
     (make_request("GET", "/endpoints", {"format": "prometheus"}), []),
 )
-# The same for the Marathon API, by path.
+# The Marathon API's replies for a cluster without jobs, by path.
 _EMPTY_MARATHON_LISTINGS: Final[dict[str, object]] = {
     "/v2/apps": {"apps": []},
     "/v2/deployments": [],
@@ -155,7 +155,7 @@ class JobHost:
         return response
 
     def _empty_listing(self, request: Request) -> object:
-        """Return the reply of a cluster without jobs, or None if that takes the scheduler."""
+        """Return the reply for a cluster without jobs, or None if the scheduler must answer."""
         if request == _LIST_JOBS and (reason := rewind.hold_reason(self._cluster)):
             return {**_NO_JOBS, "warning": reason}
         for listing, content in _EMPTY_LISTINGS:
@@ -169,7 +169,10 @@ class JobHost:
         self._wake.set()
 
     def identity_changed(self) -> None:
-        """Pass on a change of the hold. Start the scheduler if agents report tasks of lost jobs."""
+        """Notify the scheduler when the registry's state suspends or resumes jobs.
+
+        If the scheduler is not running, start it when agents report tasks of lost jobs.
+        """
         c = self._cluster
         if self.is_started:
             if c.identity.reported or rewind.hold_reason(c) != self._sent_hold:

@@ -29,7 +29,8 @@ class Requests:
         self._wake = wake
         self._ids = itertools.count(1)
         self._replies: dict[int, asyncio.Future[Response]] = {}
-        # By caller. Long polls count separately, so that they never delay a change.
+        # The number of open requests by caller. Long polls count separately, so that they never
+        # delay a change.
         self._open: Counter[object] = Counter()
         self._unsent: dict[object, dict[int, Input.Forwarded]] = {}
         self._sent: set[int] = set()

@@ -13,7 +13,7 @@ from mesos_py.model.job_requests import PREFIX
 from mesos_py.v1.jobs_pb2 import Input, Request
 
 _AWAITING: Final = "the registry was restored or accepted; jobs wait until the agents have reported"
-# Launch times come from the clocks of earlier leaders.
+# The allowance for clock skew, because launch times come from the clocks of earlier leaders.
 _CLOCK_ERROR_S: Final = 86400.0
 
 

@@ -150,7 +150,7 @@ def periods(plan: Plan) -> list[str]:
 
 
 def _check_share_reclaim(plan: Plan, wait_s: float) -> Iterator[Problem]:
-    """Warn about the settings that only restrain a kind of reclaim that rarely happens."""
+    """Warn about settings that have little effect because shares are rarely reclaimed."""
     reason = (
         "has little effect: beyond ownership, tasks that are over a minute old and not preemptible "
         f"are reclaimed only after the master's --fair-share-wait of {duration_text(wait_s)}"
@@ -339,7 +339,8 @@ class _Auditor:
             whole = self._size.units[self._plan.dimensions.index(column.name)]
             return amount.resolve(column.name, whole, self._size.hosts, 0) if amount else 0
 
-        # The lend_limit of a consumer with hosts may be meant for those.
+        # Skip a consumer that owns hosts, because its lend_limit may refer to the hosts and not to
+        # `owned`.
         has_amounts = not settings.owned_hosts and self._comparable(
             [settings.owned, settings.lend_limit]
         )

@@ -117,7 +117,11 @@ def simulate(tree: Tree, capacity: Capacity, wants: Mapping[str, Vector]) -> lis
 def _with_hosts(
     tree: Tree, capacity: Capacity, owners: Sequence[str], wants: Sequence[Sequence[int]]
 ) -> list[Target]:
-    """Serve the owners on their hosts, then everyone on the other agents, then on all hosts."""
+    """Compute the targets of a group with owned hosts.
+
+    Owners are served on their own hosts first. All consumers then divide the unowned agents, and
+    finally the owned hosts are divided again to include borrowers.
+    """
     trees = {owner: Tree(tree.plan, tree.group, tree.interval, owner) for owner in owners}
     trees[""] = tree
     parts: dict[str, list[Target]] = {}

@@ -164,7 +164,9 @@ class Buckets:
             parts = _split(begin, dict(sorted(records.items())))
             for part, (bucket, data) in zip(_names(name, free), parts, strict=False):
                 if bucket == known:
-                    continue  # A large record need not be rewritten for a new neighbour.
+                    # Skip an unchanged bucket, so that adding a key does not rewrite a large record
+                    # next to it.
+                    continue
                 (replaced if part in self._buckets else created)[part] = data
                 buckets[part] = bucket
         return Plan(created, replaced, frozenset(removed), buckets)

@@ -81,7 +81,7 @@ class Location:
         except (InvalidValue, OSError) as error:
             return f"it cannot be read ({error})"
         reason = await self._move(local, open_storage) if local.records else ""
-        # A cluster's identity alone is worth carrying over, but not worth an alert.
+        # Do not alert if the file has no user data or agents, only the cluster's identity.
         return reason if local.user_data() or local.names(AGENT) else ""
 
     async def _move(self, local: Snapshot, open_storage: Callable[[], ZooKeeperStorage]) -> str:

@@ -43,7 +43,8 @@ def policy_after_restore(current_record: bytes, backup_record: bytes) -> bytes:
 
 
 def _is_covered(old: RevocationList, lists: Iterable[RevocationList]) -> bool:
-    # Other authorities drop expired entries. Ours lack some only if two copies diverged.
+    # External authorities drop expired entries, so a newer list is enough. A list from mesos-py's
+    # own authority must also contain the old entries, because two copies may have diverged.
     return any(
         each.issuer == old.issuer
         and each.order >= old.order

@@ -81,9 +81,10 @@ class Snapshot:
         return {key.removeprefix(prefix) for key in self.records if key.startswith(prefix)}
 
     def user_data(self) -> str:
-        """Describe what users have stored, or return "" if a new master could have written it all.
+        """Describe the records that users have stored, or return "" if there are none.
 
-        A new master records agents, owners and its cached security policy by itself.
+        Agents, owners and the cached security policy do not count, because a new master records
+        them by itself.
         """
         found = [f"{jobs} job{'s' * (jobs > 1)}"] if (jobs := self.jobs) else []
         for name, prefixes in _SETTINGS.items():

@@ -204,7 +204,8 @@ class _File:
 
     def claim(self, at_least: int) -> Claimed:
         with self._translate_errors():
-            # Twice, so that the WAL fits no copy of the file that was made before this term.
+            # Restart the WAL twice, so that its stamps match no copy of the database made before
+            # this term.
             wal.restart(self._db)
             wal.restart(self._db)
         with self._translate_errors(), self._transaction():

@@ -218,7 +218,10 @@ class VirtualFramework:
             self.use_transactions()
 
     def use_transactions(self) -> None:
-        """Watch the cell, so that needs count without offers. Only with `watch` is it followed."""
+        """Watch the cell state, so that the framework's needs count without offers.
+
+        The framework keeps a copy of the cell state only if it was created with `watch`.
+        """
         self._send(Call(type=Call.WATCH_CELL, watch_cell=Watch()))
 
     def _send(self, call: Call) -> None:

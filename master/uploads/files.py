@@ -29,7 +29,8 @@ class UploadFile:
     path: Path | None = None
     hash: hashlib._Hash = field(default_factory=hashlib.sha256)
     leased_until_s: float = 0.0
-    # Set while a job may need it. Only a reading of the registry after this time unpins it.
+    # Set while a job may need the upload. Only a registry read after this time can unpin the
+    # upload.
     pinned_until_s: float | None = None
 
     @classmethod
@@ -82,6 +83,6 @@ class UploadFile:
     def delete(self) -> None:
         self.file.close()
         if self.path is not None:
-            # The next start finds a file that is left, and expires it again.
+            # If the unlink fails, the master's next start finds the file and expires it again.
             with contextlib.suppress(OSError):
                 self.path.unlink()

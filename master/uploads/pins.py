@@ -18,7 +18,8 @@ from mesos_py.telemetry import logs
 log = logs.get("master.uploads")
 
 PREFIX: Final = UPLOAD
-# Clients send new uploads to every running master, where they start out pinned.
+# Polling can be infrequent, because clients send new uploads to every running master, where the
+# uploads start out pinned.
 POLL_S: Final = 60.0
 RETRY_S: Final = 5.0
 

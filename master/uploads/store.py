@@ -30,7 +30,7 @@ LEASE_S: Final = 60.0
 KEEP_S: Final = 3600.0
 # How long a client has to submit the job of a durable upload. It exceeds a leader election.
 PIN_S: Final = 180.0
-# The limits for uploads that hold a file descriptor, which are all but complete, durable ones.
+# The limits for uploads that hold a file descriptor. Only complete, durable uploads hold none.
 MAX_PER_USER: Final = 256
 MAX_UPLOADS: Final = 2048
 # The limits for all uploads. A backup opens every upload of a job.
@@ -208,14 +208,20 @@ class UploadStore:
     def _exceeded(
         self, keys: list[_Key], size: int, max_open: int, max_stored: int, now_s: float
     ) -> int:
-        """Make room among some uploads. Return 0, or the count of the limit that prevents it."""
+        """Evict from `keys` to make room for a new upload.
+
+        Returns 0 on success, or else `max_open` or `max_stored`, depending on which check failed.
+        """
         opened = [key for key in keys if not self._uploads[key].file.closed]
         if not self._evict(opened, size, max_open, now_s):
             return max_open
         return 0 if self._evict(keys, size, max_stored, now_s) else max_stored
 
     def _evict(self, keys: Iterable[_Key], size: int, count: int, now_s: float) -> bool:
-        """Reduce some uploads to `size` bytes and fewer than `count`, if their leases allow it."""
+        """Evict from `keys` until at most `size` bytes and fewer than `count` uploads remain.
+
+        Returns False if the remaining uploads are still needed.
+        """
         chosen = [(key, self._uploads[key]) for key in keys if key in self._uploads]
         chosen.sort(key=lambda pair: -_needed_until_s(pair[1]))
         used = sum(each.size for _, each in chosen)

@@ -10,7 +10,8 @@ from master.compiled import loader
 
 def main() -> None:
     """Run a front end. The arguments are the master's build and two inherited descriptors."""
-    # A service manager may signal every process, but the master needs its front ends to drain.
+    # Ignore stop signals. A service manager may signal every process, but the front ends must keep
+    # running until the master has drained them.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 

@@ -17,8 +17,8 @@ from mesos_py.version import VERSION
 
 Record: TypeAlias = tuple[Any, ...]
 
-# A front end exits with this status if its first argument is not its own build. Future versions
-# must keep that rule, because the package may be upgraded under a running master.
+# A front end exits with OTHER_BUILD_STATUS if its first argument differs from its own BUILD. Future
+# versions must keep that rule, because the package may be upgraded under a running master.
 BUILD: Final = f"{VERSION}-{sys.implementation.cache_tag}"
 OTHER_BUILD_STATUS: Final = 3
 HEARTBEAT_S: Final = 1.0
@@ -59,7 +59,7 @@ _READ_BYTES: Final = 256 * 1024
 _READS_PER_ITERATION: Final = 16
 # The kernel caps this at net.core.wmem_max.
 _SEND_BUFFER_BYTES: Final = 4 * 1024 * 1024
-# Later versions look up every object in a table to find repetitions.
+# Later marshal versions are slower, because they look up every object to find repetitions.
 _MARSHAL_VERSION: Final = 2
 
 

@@ -38,7 +38,8 @@ from mesos_py.telemetry import logs
 log = logs.get("master.front")
 
 POLLS_PER_BATCH: Final = 2
-# After this many missed heartbeats, the front end stops answering peers, as its master has.
+# After this many missed heartbeats, the front end stops answering peers, because the master is
+# unresponsive.
 MASTER_SILENT_BEATS: Final = 3
 
 
@@ -92,7 +93,10 @@ class _Client:
         self._server.master.send(channel.DISCONNECTED, self._number)
 
     def choose_poller(self) -> None:
-        """Read links in batches. A handshake or an upload would be slowed in each round trip."""
+        """Use the batching poller if the connection has a link and no active call.
+
+        Batching would delay every round trip of a handshake or an upload.
+        """
         is_paced = self.has_link and not self.calls
         self._transport.move_to(self._server.paced if is_paced else self._server.prompt)
 

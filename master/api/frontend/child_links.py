@@ -27,7 +27,8 @@ from mesos_py.transport.outbox import Outbox
 
 log = logs.get("master.links")
 
-# A link's share and a whole round. The message that reaches either limit is still included.
+# The input limits per round, for one link and for all links. The message that reaches either limit
+# is still included.
 SHARE_BYTES: Final = 4096
 ROUND_BYTES: Final = 1024 * 1024
 # Added to the size of each message, so that empty messages count too.

@@ -15,7 +15,8 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 
-# No front end is started for this long after a failed start, or after two failures within it.
+# No front end is started for this long after a failed start, or after two failures within this
+# interval.
 RETRY_S: Final = 60.0
 
 

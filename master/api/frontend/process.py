@@ -30,7 +30,8 @@ COMMAND: Final = (sys.executable, "-P", "-m", "master.api.frontend")
 # Timeouts count heartbeats, so a pause of the master does not expire them.
 START_BEATS: Final = 30
 HUNG_BEATS: Final = 10
-# With this much unread output, a front end counts as hung after FULL_BEATS.
+# A front end with more than MAX_UNSENT_BYTES waiting for it counts as hung after only FULL_BEATS
+# heartbeats.
 MAX_UNSENT_BYTES: Final = 256 * 1024 * 1024
 FULL_BEATS: Final = 3
 _RETRY_S: Final = 0.05
@@ -175,7 +176,8 @@ class FrontEnd:
     def _received(self, records: list[Record]) -> None:
         was_idle = not self._records
         for record in records:
-            # Connected peers must not wait behind the logins of thousands of new ones.
+            # Handle link input at once, so that connected peers do not wait behind thousands of new
+            # logins.
             if record[0] == channel.INPUT:
                 self._input(*record[1:])
             else:
@@ -272,7 +274,7 @@ def _spawn() -> tuple[subprocess.Popen[bytes], socket.socket, socket.socket]:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             pass_fds=descriptors,
-            # Its own session shields it from Ctrl-C, which is for the master to handle.
+            # A separate session shields the child from Ctrl-C, which the master handles.
             start_new_session=True,
         )
         on_error.pop_all()

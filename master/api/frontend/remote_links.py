@@ -26,7 +26,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.links")
 
-# The clock and the lease are read again after this many calls or bytes.
+# The clock and the leader lease are read again after this many calls or bytes.
 SLICE_CALLS: Final = 32
 SLICE_BYTES: Final = 16 * 1024
 
@@ -95,7 +95,7 @@ class RemoteLinks:
 
     def _begin_input(self) -> None:
         self._shell.fair_queue.waiting_since[self] = self._inputs[0].since_s
-        # Asking now lets the next round arrive while this one is handled.
+        # Request the next round now, so that it arrives while the current round is handled.
         self._front_end.send_now(channel.NEXT_INPUT)
 
     def _run(self) -> None:

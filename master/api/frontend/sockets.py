@@ -42,7 +42,7 @@ class Poller:
             self._loop.add_reader(self.epoll.fileno(), self._poll)
 
     def stop(self) -> None:
-        """Leave the sockets alone until `start`."""
+        """Stop polling the sockets until `start` is called."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -21,7 +21,11 @@ from mesos_py.security.policy.keeper import PolicyKeeper
 
 
 class CertificatesApi:
-    """Every master renews certificates. Only the leader, which knows the agents, lets one join."""
+    """The HTTP API that issues and renews agent certificates.
+
+    Any master can renew a certificate. Only the leader knows the agents, so only the leader lets a
+    new agent join.
+    """
 
     def __init__(
         self,
@@ -76,7 +80,7 @@ class CertificatesApi:
 
 
 async def _require_resolvable(host: str) -> None:
-    """Refuse a name under which the agent would run tasks whose logs no one could read."""
+    """Reject a host name that the master cannot resolve, since task logs would be unreachable."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

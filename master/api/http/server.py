@@ -68,7 +68,8 @@ class MasterHttpServer:
         raise redirect(leader, "")
 
     async def _health(self, _: web.Request) -> web.StreamResponse:
-        # Clients take the first answer as a sign that a standalone master accepts calls.
+        # Wait for startup, because clients take the first response to mean that a standalone master
+        # accepts calls.
         if self.starting is not None:
             await asyncio.wait([self.starting], timeout=_MAX_HEALTH_WAIT_S)
         state = self._leader_state

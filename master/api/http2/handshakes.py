@@ -18,7 +18,7 @@ from master.api.runtime.fair_queue import FairQueue
 BACKLOG_S: Final = 1.0
 # Steps that the worker thread takes and returns at a time.
 BATCH: Final = 16
-# Steps that have left the queues and are not finished: enough to keep the thread busy during a long
+# The maximum number of handshake steps in progress: enough to keep the thread busy during a long
 # loop iteration, but few enough that their clients are still waiting afterwards.
 MAX_RUNNING: Final = 128
 # Time per loop iteration for finishing steps. It is separate from the fair queue's budget, because
@@ -120,7 +120,8 @@ class Handshakes:
     def _next_batch(self) -> list[Handshake]:
         batch: list[Handshake] = []
         while len(batch) < BATCH and (self._finishing or self._new):
-            # The newest client starts first. The oldest is about to give up, which wastes the work.
+            # Serve the newest client first. The oldest client may be about to time out, which would
+            # waste the handshake.
             handshake = self._finishing.popleft() if self._finishing else self._new.popitem()[0]
             if handshake.begin_step():
                 batch.append(handshake)

@@ -54,7 +54,8 @@ class Http2Server:
         self.guard = guard
         self._methods: dict[str, Any] = {}
         self._public_methods: dict[str, Any] = {}
-        # Includes calls that have ended since their connection's last public call.
+        # The calls without a login on each connection. Finished calls are removed only at the
+        # connection's next such call.
         self._public_calls: dict[Client, list[CallStream]] = {}
         self._stream_realms: dict[str, Realm] = {}
         self._wait_for_streams: Callable[[], Awaitable[Streams]] | None = None

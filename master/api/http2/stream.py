@@ -147,7 +147,7 @@ class Stream:
         self.connection.add_pending(POSTPONED_STREAM_BYTES)
 
     def resume(self, receiver: Receiver | None) -> None:
-        """Give `receiver` what has happened since `postpone`. None discards the data."""
+        """Deliver the input buffered since `postpone`, or discard it if `receiver` is None."""
         assert self._postponed is not None
         data, self._postponed = bytes(self._postponed), None
         self.connection.add_pending(-POSTPONED_STREAM_BYTES - len(data))

@@ -143,7 +143,8 @@ class TlsLayer(asyncio.Protocol):
             self._queued = True
             self._handshakes.schedule(self, started=self._replied)
         elif len(self._early) > _RECORD_BYTES:
-            # Pausing any sooner would hide that a waiting client has disconnected.
+            # Pause reading only when the buffer is large, because a paused socket does not report
+            # that the client has disconnected.
             self._tcp.pause_reading()
 
     def begin_step(self) -> bool:

@@ -14,7 +14,8 @@ from master.core.agents.registry_record import record_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 
-# Bounds the series that name an agent, during an outage of a large cluster.
+# The maximum number of per-agent series in one metric, which a large outage could otherwise
+# inflate.
 MAX_SERIES: Final = 1000
 _STATES: Final = ("expected", "unreachable", "disconnected", "deactivated", "unhealthy", "active")
 

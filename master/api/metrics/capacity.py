@@ -65,7 +65,7 @@ def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[Need, int]]:
         if need.role in framework.roles and need.resources.scalars:
             (pending if request.waiting else needs)[need.role].append(need)
     for role in needs.keys() | pending.keys():
-        # An offer does not end a wait, because the task may not fit into it.
+        # Offers do not count as allocated, because the waiting task may not fit into them.
         counts = unmet(needs[role], allocated(c.ledger, framework.framework_id, role))
         # A framework may describe the same work in both ways.
         if sum(counts) >= sum(need.count for need in pending[role]):

@@ -12,7 +12,7 @@ def agent_targets(c: Cluster) -> list[dict[str, object]]:
     Prometheus merges the lists that it gets through different masters only if their labels are
     equal, and it keeps the last list of a dead master. The labels therefore hold no state.
     """
-    # Expected agents keep their series across a failover.
+    # Include the agents that have yet to re-register, so that their series survive a failover.
     infos = [each.info for each in c.expected.values()]
     infos += (
         each.info

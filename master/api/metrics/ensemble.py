@@ -42,7 +42,8 @@ HELP: Final = {
     ),
 }
 PROBE_INTERVAL_S: Final = 15.0
-# For the candidates, and for the servers while one is down, so that a repair shows soon.
+# The interval for polling the election candidates. The ZooKeeper servers are also probed this often
+# while one is down, so that its recovery is noticed soon.
 SHORT_INTERVAL_S: Final = 3.0
 _TIMEOUT_S: Final = 10.0
 _DAY_S: Final = 86400
@@ -50,7 +51,7 @@ _WARN_BEFORE_EXPIRY_DAYS: Final = 30
 
 
 class EnsembleMonitor:
-    """What one master knows of ZooKeeper and the election. Without `start`, it has no series."""
+    """One master's view of ZooKeeper and the election. Exports no metrics before `start`."""
 
     def __init__(self) -> None:
         self._own: Address | None = None

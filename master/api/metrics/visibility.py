@@ -19,7 +19,8 @@ def metrics_disclosure(c: Cluster, caller: Caller) -> Disclosure:
 
 def metrics_reader(caller: Caller) -> Caller:
     """Return the caller whose view permissions apply to metrics."""
-    # `security issue --metrics` marks a monitoring system with this permission alone.
+    # `security issue --metrics` grants only this permission, so treat its holder as a monitoring
+    # system that may read all metrics.
     return UNRESTRICTED if caller.may_all(Action.VIEW_CONTAINERS) else caller
 
 

@@ -52,7 +52,7 @@ class CalendarCalls:
             await self._changes.done(change)
         except Conflict as error:
             if error.fields.get("field") == "name":
-                raise  # The message names only what the caller has sent.
+                raise  # No masking is needed: the message has only what the caller sent.
             text = Disclosure(c, caller, [request.reservation.role]).text(error.message)
             raise type(error)(text, **error.fields) from None
         log.info("advance reservation created", reservation=created[0].name, forced=request.force)

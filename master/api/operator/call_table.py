@@ -56,16 +56,16 @@ class CallSpec:
     Attributes:
         handler: Executes the call. None if gRPC does not offer it.
         requires: The permission check, which runs before the handler.
-        mutates: Whether it changes the cluster. Such a call needs the leader lease and is audited.
-        audited: Whether to audit it although it does not change the cluster.
+        mutates: Whether the call changes the cluster, and so needs the lease and is audited.
+        audited: Whether to audit the call although it does not change the cluster.
         audit_as: Describes the request in the audit record.
         payload_optional: Whether an HTTP request may omit the field that is named after the call.
-        served_by_http: Whether the HTTP API answers it without `handler`.
-        large: Whether HTTP clients that may see the same share one response.
-        asynchronous: Whether agents apply it later, so that HTTP answers 202.
+        served_by_http: Whether the HTTP API answers the call without `handler`.
+        large: Whether HTTP clients with the same view permissions share one response.
+        asynchronous: Whether agents apply the call later, so that HTTP answers 202.
         errors_as_400: Whether HTTP reports NotFound and Conflict as 400, as Mesos does.
-        in_console: Whether the web console may make it.
-        while_suspect: Whether it may change the cluster although the registry is suspect.
+        in_console: Whether the web console may make the call.
+        while_suspect: Whether the call may change the cluster although the registry is suspect.
     """
 
     handler: Handler | None

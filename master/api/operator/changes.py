@@ -55,7 +55,7 @@ class Changes:
         return op.Response(type=op.Response.DONE)
 
     def _live_task(self, wanted: op.Call.KillTask | op.Call.SignalTask, caller: Caller) -> Task:
-        """Find a task that has not ended and that the caller may end."""
+        """Find a non-terminal task that the caller is allowed to kill."""
         c = self._shell.core.cluster
         with lookups.named_task(c, wanted.framework_id.value, wanted.task_id.value, caller) as task:
             owner = lookups.find_framework(c, task.framework_id).info.principal

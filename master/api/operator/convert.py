@@ -27,7 +27,10 @@ def time_info(now: Now) -> pb.TimeInfo:
 
 
 def task_message(task: Task, now_s: float = -math.inf) -> pb.Task:
-    """Describe a task. Without the monotonic time `now_s`, a current pause has just begun."""
+    """Convert a task to its API message.
+
+    `now_s` is the monotonic time. If it is omitted, a current pause is reported as just begun.
+    """
     message = pb.Task()
     if task.extras is not None:
         message.CopyFrom(task.extras)

@@ -24,7 +24,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("master.events")
 
-# Beyond this, the oldest subscriber of the principal that has the most is disconnected.
+# Above this limit, the principal with the most subscribers loses its oldest subscriber.
 MAX_SUBSCRIBERS: Final = 1000
 # Maximum events buffered while a subscriber's snapshot is being built.
 MAX_BUFFERED: Final = 100_000

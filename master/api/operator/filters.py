@@ -78,7 +78,10 @@ class TaskFilter:
         return tasks
 
     def limit(self, completed: Iterable[Task]) -> list[Task]:
-        """Apply `max_completed`, keeping the tasks that overflowed from the unreachable list."""
+        """Keep at most `max_completed` terminal tasks.
+
+        Non-terminal tasks, which overflowed from the unreachable list, are always kept.
+        """
         if (most := self._max_completed) is None:
             return list(completed)
         terminal = count()

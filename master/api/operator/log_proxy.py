@@ -73,7 +73,8 @@ class LogRelay:
             task_id=task.task_id.value,
             launched_time=task.launched_time,
         )
-        # With `since`, an agent that does not know `details_of` returns no records.
+        # An older agent ignores `details_of`. The infinite `since` makes such an agent return no
+        # records.
         query = history_pb2.AgentQuery(details_of=launch, since=math.inf)
         channel = self._channels.channel_for(agent)
         stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
@@ -112,7 +113,7 @@ class LogRelay:
         users = readable_users(c, caller, request.framework_id, [request.task_id], action)
         request.only_users[:] = users
         framework = c.frameworks.get(request.framework_id)
-        # The launch is the audit record for the framework's own input.
+        # Input from the framework's own principal is not audited, because the launch already was.
         if framework is None or framework.info.principal != (caller.principal or ""):
             caller.record(action, framework=request.framework_id, task=request.task_id)
         with _calling(c, request.agent_id) as agent:

@@ -84,7 +84,7 @@ class SandboxCalls:
         else:
             agent = self._cluster.agents.get(sandbox.agent_id)
             if agent is None or agent.unreachable is not None:
-                # Its work directory may have returned under a new agent ID.
+                # The agent's work directory may have returned under a new agent ID.
                 request.launched_time = sandbox.task.launched_time
                 sandbox = await self._stored_sandbox(request, caller) or sandbox
         user, reads_all = sandbox.task.user, caller.may_all(Action.ACCESS_SANDBOXES)

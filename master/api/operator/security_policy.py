@@ -30,7 +30,8 @@ class SecurityPolicyCalls:
         self._changes = changes
         self._cluster = shell.core.cluster
         self._keeper = PolicyKeeper(Guard())
-        # Cleared while a revision is being stored, so that the next is checked against it.
+        # Cleared while a revision is being stored, so that the next revision waits and is checked
+        # against the stored one.
         self._idle = asyncio.Event()
         self._idle.set()
         self._ended = False
@@ -61,7 +62,7 @@ class SecurityPolicyCalls:
         if revision is stored and not keeper.is_foreign:
             security_policy.distribute(self._cluster, stored, self._shell.now())
         else:
-            # Agents keep the revision that they have until the next is durable.
+            # Agents keep their current revision until the new revision is durable.
             self._cluster.security.paused = True
             if revision is not stored:
                 self._store(revision, lambda: None)
@@ -135,7 +136,8 @@ class SecurityPolicyCalls:
 
     def _store(self, revision: sec.Revision, done: Callable[[], None]) -> None:
         def enforce() -> None:
-            # The files may already have this content, which must not look like a later edit.
+            # Reload the files first. If they already have this revision's content, that must not
+            # count as a later edit.
             self._keeper.guard.reload()
             self._keeper.install(revision)
             self._idle.set()
@@ -178,7 +180,8 @@ class SecurityPolicyCalls:
         for part in edited:
             if part != "crl" and not keeper.is_based_on_revision(part):
                 if "crl" in edited:
-                    # `security revoke` edits other files too, which must not hold up the list.
+                    # Apply only the revocation list. `security revoke` edits other files too, and a
+                    # conflict in those files must not delay the revocation.
                     edited = ["crl"]
                     break
                 raise Conflict(

@@ -45,7 +45,10 @@ class Visibility:
         return self.everything or self.caller.may(Action.VIEW_FRAMEWORKS, effective_user(info.user))
 
     def framework_id(self, c: Cluster, framework_id: str) -> bool:
-        """Return whether a framework is visible. An unknown one is only if all are."""
+        """Return whether a framework is visible to the caller.
+
+        An unknown framework is visible only to a caller that may view all frameworks.
+        """
         return self.everything or Disclosure(c, self.caller).framework(framework_id)
 
     def task(self, framework: Framework, task: Task) -> bool:

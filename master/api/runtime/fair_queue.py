@@ -40,7 +40,8 @@ class FairQueue:
         self._short: deque[tuple[Callable[[], object], float]] = deque()
         # Other steps: (step, enqueue time, optional future for the result).
         self._waiting: deque[_Waiting] = deque()
-        # For input that waits outside this queue: the arrival time of the oldest, by its owner.
+        # For each source whose input waits outside this queue, the arrival time of its oldest
+        # input.
         self.waiting_since: dict[object, float] = {}
 
     def run(self, step: Callable[[], object]) -> None:

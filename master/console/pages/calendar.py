@@ -23,7 +23,7 @@ _Host: TypeAlias = tuple[str, list[Json]]
 
 
 async def reservations(query: Query) -> Json:
-    """List the advance reservations, with what they lack and what is in their way."""
+    """List the advance reservations, with their missing resources and conflicting tasks."""
     c, view = query.cluster, query.view
 
     async def collect(pacer: Pacer) -> list[Json]:
@@ -66,7 +66,7 @@ def _row(reservation: Reservation, status: cal.Status) -> Json:
 
 
 def _hosts(reservation: Reservation) -> dict[str, int]:
-    """Count a reservation's bundles by host. A whole host has none."""
+    """Count a reservation's bundles by host. The count is 0 for a host that is reserved whole."""
     if not reservation.bundle:
         return {agent_name(host): 0 for host in reservation.message.hosts}
     found: dict[str, int] = {}

@@ -109,7 +109,7 @@ async def _request(
 
 
 async def _read(query: Query, path: str, **parameters: str) -> Json:
-    """Share one recent reply among all tabs that may see the same."""
+    """Share one recent reply among all browser tabs with the same view permissions."""
 
     async def fetch(pacer: Pacer) -> Json:
         return await pacer.wait(_request(query, "GET", path, parameters))

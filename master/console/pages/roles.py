@@ -32,7 +32,8 @@ async def roles(query: Query) -> Json:
     c, caller = query.cluster, query.view.caller
 
     async def collect(pacer: Pacer) -> tuple[_Policies, _Policies, Counter[str], dict[str, str]]:
-        # Cached together, so that a revision is never newer than the values beside it.
+        # Cache the stored and the effective policies together, so that a revision is never newer
+        # than the values shown.
         stored = dict(c.policies)
         policies, now = dict(plans.effective_policies(c)), query.operator.now()
         members: Counter[str] = Counter()

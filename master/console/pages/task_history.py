@@ -20,7 +20,7 @@ def row(c: Cluster, record: history_pb2.Record) -> Json:
     return {
         "id": task.task_id.value,
         "name": task.name or task.task_id.value,
-        # The ID may belong to another framework by now.
+        # Use the recorded name, because the ID may belong to another framework by now.
         "framework": {"id": framework_id, "name": record.framework_name or framework_id},
         "agent": agent_ref(c, task.agent_id.value),
         "role": task.allocation_role,

@@ -35,7 +35,7 @@ def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
         is_stale = not call.moved and agent.pings_unanswered >= _SILENT_PINGS
         if agent.link is not None and not is_stale:
             raise _challenge(c, agent, agent.link, call.instance)
-    # Two running hosts cannot share an address.
+    # An unchanged IP address rules out a clone, because two running hosts cannot share an address.
     if call.moved and not (info.ip and info.ip == known.info.ip):
         raise Unavailable(
             f"agent {agent_id} may still be running on another host; its ID is free once it has "

@@ -155,7 +155,7 @@ def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> N
     was_evacuating = agent.evacuating
     _copy_drain_state(agent, record)
     if was_evacuating or agent.evacuating:
-        # Earlier inverse offers and responses were about another deadline.
+        # Discard earlier inverse offers and responses, which refer to the previous deadline.
         inverse_offers.forget_agent(c, agent.agent_id)
     if agent.deactivated:
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)

@@ -29,7 +29,8 @@ from mesos_py.v1 import registry_pb2 as reg
 # The changes within this time share one mark.
 MARK_S: Final = 1.0
 MAX_TERMS: Final = 100
-# Each agent syncs its checkpoint for a new mark, and one witness is enough to prove a loss.
+# The number of agents that are sent each new mark. Every recipient must sync its checkpoint, and
+# one agent is enough to detect a lost registry.
 WITNESSES_PER_MARK: Final = 32
 _MAX_FORMER_IDS: Final = 16
 _MAX_ID_LENGTH: Final = 64
@@ -40,11 +41,14 @@ DESTRUCTIVE_TIMERS: Final = frozenset({"failover", "drained", "revoke"})
 
 
 def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
-    """Check a durable registry against this master's memory. Call once, after `recover`."""
+    """Compare a durable registry with the position that this master remembers.
+
+    Call once, after `recover`.
+    """
     state = c.identity
     record = state.record = c.registry.read(CLUSTER, reg.Cluster()) or reg.Cluster()
     if not record.id:
-        # The ID of a term is random.
+        # The term's ID is random, so it can serve as the new cluster's ID.
         state.is_new, record.id = True, c.info.id
         record.created.nanoseconds = int(now.wall_s * 1e9)
     restoration = c.registry.read(RESTORATION, reg.Restoration())
@@ -63,8 +67,9 @@ def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
 
 
 def continues(record: reg.Cluster, seen: reg.Position) -> bool:
-    """Return whether the registry has all that a master has seen, or was rewound since."""
-    # The ID may differ, because the master may have led on the registry that a restore replaced.
+    """Return whether the registry includes the position `seen`, or was rewound after it."""
+    # After a rewind the cluster ID may differ, because `seen` may come from the registry that was
+    # replaced.
     is_excused = seen.mark < record.rewind_mark
     return is_excused or (seen.cluster_id == record.id and _contains(record, seen.mark))
 
@@ -96,13 +101,13 @@ def advance(c: Cluster, _: str, now: Now) -> None:
 
 
 def _store(c: Cluster, now: Now, witnesses: int | None = None) -> None:
-    """Write the record, and then tell its position to that many agents, or to all."""
+    """Write the cluster record, then send its position to `witnesses` agents (None means all)."""
     state = c.identity
     position = reg.Position(cluster_id=state.record.id, mark=state.record.terms[-1].last)
     was_suspect = state.is_suspect
 
     def on_durable(_: Now) -> None:
-        # A suspect leader must not overwrite the evidence.
+        # A suspect leader must not overwrite the remembered positions, which prove the loss.
         if not (was_suspect or state.is_suspect):
             state.position = position
             event = agent_pb2.Event(type=agent_pb2.Event.REGISTRY_POSITION, position=position)
@@ -137,10 +142,11 @@ def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
 
 
 def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
-    """Count an agent of another cluster, and return whether the registry is the one astray."""
+    """Record an agent from another cluster, and return whether to suspect the registry instead."""
     state = c.identity
     if AGENT + agent_id in c.registry:
-        # A registry that has the agent but had no identity is from before the upgrade.
+        # A registry that lists the agent but had no cluster ID is an old copy, from before the
+        # upgrade that added IDs.
         return state.is_new and not state.is_chosen
     since_s = now.monotonic_s - c.options.agent_timeout_s
     state.strays = {key: at_s for key, at_s in state.strays.items() if at_s > since_s}
@@ -163,7 +169,7 @@ def require_member(c: Cluster, call: agent_pb2.Call.Register) -> None:
 
 
 def may_be_outdated(c: Cluster, call: agent_pb2.Call.Register) -> bool:
-    """Return whether the agent may have had newer orders than those in the registry."""
+    """Return whether the agent may have received newer commands than the registry records."""
     return c.identity.is_suspect or 0 < call.position.mark < c.identity.record.rewind_mark
 
 
@@ -179,7 +185,7 @@ def drop_outdated_drain(c: Cluster, agent_id: str, call: agent_pb2.Call.Register
 
 
 def on_registered(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now: Now) -> None:
-    """Note an agent whose tasks are now known."""
+    """Record that an agent has registered and reported its tasks."""
     state = c.identity
     (state.witnesses.add if call.HasField("position") else state.witnesses.discard)(agent_id)
     if state.first_report_s is None:
@@ -201,7 +207,8 @@ def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
         own = "it was empty" if state.is_new else f"it belongs to cluster {record.id}"
         record.suspicion = f"{own}, but {witness} belongs to cluster {theirs}"
         _add_former_id(record, theirs)
-    # If the right registry comes back, this master must not take that one for the wrong one.
+    # Remember the witness's position, so that this master accepts the correct registry if that
+    # registry returns.
     state.position = reg.Position(cluster_id=theirs, mark=seen.mark)
 
 
@@ -216,7 +223,7 @@ def _hold_offers(c: Cluster, now: Now) -> None:
 
 
 def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
-    """End the suspicion, if there is one, and call `done` once that is durable."""
+    """Accept the registry if it is suspect, and call `done` once the decision is durable."""
     state = c.identity
     if state.is_suspect:
         choice = reg.Restoration(id=f"{c.info.id}-{state.record.terms[-1].last}")
@@ -224,7 +231,7 @@ def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
         _rewind(c, choice, now)
         state.position = None
         state.reported.update(c.agents)
-        # A registration repeats the withheld orders that still apply.
+        # Make the agents re-register, which resends the withheld commands that still apply.
         for agent_id in sorted(state.withheld & c.agents.keys()):
             liveness.force_reregistration(c, c.agents[agent_id], "the registry was accepted", now)
         state.withheld.clear()

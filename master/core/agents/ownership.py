@@ -62,7 +62,8 @@ def _find_foreign(c: Cluster, agent: Agent, report: Report) -> set[Key]:
         if not principal or earlier is None or earlier.principal == principal:
             continue
         if not earlier.principal:
-            # It predates security, so it passes to a principal that may run tasks as its user.
+            # The container has no principal, so it predates security. Any principal that may run
+            # tasks as the container's user can adopt it.
             adopted = report.frameworks.get(key[0], _NO_INFO).principal == principal
             name = effective_user(user, earlier.user)
             if adopted or authorizer.decide(principal, Action.RUN_TASKS, name).allowed:

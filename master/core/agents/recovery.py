@@ -49,8 +49,8 @@ from mesos_py.v1.plan_pb2 import Revision
 
 # With limits, offers resume once no agent has re-registered for this long.
 _QUIET_S: Final = 1.0
-# The share of its timeout that a peer still has after the last arrival. The default of 30 s covers
-# two connection attempts with their backoff.
+# After the latest peer arrives, missing peers get this fraction of their timeout. The default of 30
+# s covers two connection attempts with their backoff.
 GRACE_SHARE: Final = 0.4
 # Key -> a function that decodes the record, and raises if it is damaged.
 _SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {
@@ -214,7 +214,8 @@ def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
     """Record that an agent registered, and resume offers if enough agents are back."""
     recovery = c.recovery
     if agent_id in recovery.missing:
-        # Each agent counts once, so one that keeps reconnecting cannot hide a dead one.
+        # Only an agent's first return extends the timeouts, so a flapping agent cannot hide a dead
+        # agent.
         recovery.missing.remove(agent_id)
         recovery.arrival_s = now.monotonic_s
     if not (recovery.held and _enough_registered(c)):

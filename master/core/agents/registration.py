@@ -174,7 +174,8 @@ def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPy
     refused.shut_down = isinstance(error, AgentGone) or (down and runs)
     refused.final = refused.shut_down or not isinstance(error, (Unavailable, Forbidden))
     if c.identity.is_suspect or (down and identity.may_be_outdated(c, call)):
-        # The tasks of an agent that exits would end after --recovery-timeout.
+        # The registry may be wrong, so let the agent retry. If the agent exited, its tasks would be
+        # killed after --recovery-timeout.
         refused.shut_down = refused.final = False
     c.outbox.to_agent(link, agent_pb2.Event(type=agent_pb2.Event.REFUSED, refused=refused))
     c.outbox.close(link, message)

@@ -300,7 +300,7 @@ def _merge_task(
         task.update_uuid = item.status_update_uuid
     if task_id in framework.early_kills and not is_terminal(task.state):
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
-        task.has_long_grace = True  # until `send_kill` below finds out
+        task.has_long_grace = True  # Provisional; `send_kill` below sets the real value.
     pauses.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s
@@ -317,7 +317,7 @@ def _merge_task(
             now,
         )
         if task.statuses and task.statuses[-1].state in (TASK_UNREACHABLE, TASK_LOST):
-            # Listings show the latest status.
+            # Listings show the latest status, which must no longer say that the task is lost.
             master_updates.add_to_history(c, task, item.statuses[-1] if item.statuses else status)
         master_updates.add_pause(status, task, now)
         master_updates.send(c, framework, status)

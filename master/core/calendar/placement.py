@@ -35,7 +35,7 @@ def check_host_names(c: Cluster, hosts: Iterable[str], force: bool) -> None:
 
 
 def check_hosts(c: Cluster, room: Room) -> list[Obstacle]:
-    """Return what is in the way on the hosts of a reservation.
+    """Return the tasks and executors that conflict with a reservation of whole hosts.
 
     Raises Conflict if a host cannot be booked.
     """
@@ -66,8 +66,9 @@ def _why_booked(booked: Booked) -> str:
 def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counter[str]:
     """Place up to `count` bundles in addition to `kept`, and return them by agent ID.
 
-    Agents whose tasks end by the start come first, and among them those with the most room, so
-    that few agents are closed to long tasks. The rest goes where the fewest tasks are in the way.
+    Agents whose tasks end before the reservation starts are used first, the largest capacity first,
+    so that few agents are closed to long tasks. The remaining bundles go where the fewest tasks are
+    in the way.
     """
     fitting = [
         (spare, agent)
@@ -101,7 +102,7 @@ def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counte
 
 
 def _why_not_chosen(room: Room, agent: Agent) -> str:
-    """Say why no new bundle may go to an agent, or return ""."""
+    """Return why an agent cannot take a new bundle, or "" if it can."""
     return room.why_unfit(agent) or ("is not active" if agent.why_inactive else "")
 
 

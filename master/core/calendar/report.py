@@ -22,7 +22,7 @@ _MAX_TIME_S: Final = 9e9
 
 
 class _Part(NamedTuple):
-    """One host of a reservation: its agents, and its bundles (or 1) that are usable or not."""
+    """One host of a reservation, with its usable and missing bundles. A whole host counts as 1."""
 
     hostname: str
     agents: Sequence[Agent]
@@ -68,7 +68,7 @@ def count_short(c: Cluster, now: Now) -> int:
 
 
 def made_short(c: Cluster, plan: Plan, now: Now) -> Iterator[str]:
-    """Describe each reservation that would lack more under a plan than it does now.
+    """Describe each reservation that would lose hosts or bundles under a plan.
 
     The plan's owners of hosts are checked at the reservation's start, or now if it has started.
     Bundles that can move to other agents do not count.
@@ -84,7 +84,7 @@ def made_short(c: Cluster, plan: Plan, now: Now) -> Iterator[str]:
         missing = sum(part.missing for part in after)
         if lost and each.bundle:
             moved, missing = relocated(c, room)
-            # Later reservations cannot move to the same room.
+            # Record the move, so that later reservations cannot count on the same capacity.
             calendar = calendar.changed(each.name, moved)
         if lost and missing:
             more = f", and {len(lost) - 1} more hosts are lost too" if lost[1:] else ""

@@ -189,7 +189,7 @@ def _apply(c: Cluster, name: str, new: Reservation | None, now: Now) -> None:
         if grows > 0:
             why = "an advance reservation has booked the agent"
             offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
-        # Filters are cleared, because what frameworks declined may now have other terms.
+        # Clear the decline filters, because the rules for the declined resources may have changed.
         c.publish_agent(agent, now, attributes_changed=True)
     c.review_calendar(now)
 

@@ -42,7 +42,7 @@ def format_time(wall_s: float) -> str:
 
 
 def peak(periods: Iterable[tuple[Reservation, Mapping[str, int]]], from_s: float) -> Counter[str]:
-    """Return the most of each scalar that reservations hold at one time, from `from_s` on."""
+    """Return the peak amount of each scalar that is reserved at any time from `from_s` on."""
     steps: list[tuple[float, bool, Mapping[str, int]]] = []
     for each, scalars in periods:
         steps += (max(each.start_s, from_s), True, scalars), (each.end_s, False, scalars)
@@ -67,9 +67,9 @@ def agents_by_name(c: Cluster) -> dict[str, list[Agent]]:
 
 
 class Room:
-    """The room that agents have for one reservation, beside the others of a calendar.
+    """The capacity of agents for one reservation, given the calendar's other reservations.
 
-    `planned` is a plan and its owners of hosts, to assume instead of the plan in force.
+    `planned` is a plan with its host owners, to use instead of the current plan.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class Room:
     ) -> None:
         self._c, self._calendar, self._now = c, calendar, now
         self.reservation = reservation
-        # What lies in the past does not matter.
+        # Ignore the part of the reservation that is already in the past.
         self.start_s = max(reservation.start_s, now.wall_s)
         self._dedicated = Reservations(c.latest_policies)
         state = c.plans.allocator.state if c.plans.allocator is not None else None
@@ -110,7 +110,10 @@ class Room:
         return f"has maintenance from {format_time(start_s)}" if overlaps else ""
 
     def why_unfit(self, agent: Agent) -> str:
-        """Say what rules an agent out whatever else is booked, as in "is drained", or return ""."""
+        """Return why an agent is unsuitable regardless of other reservations, or "".
+
+        The result is a phrase such as "is drained".
+        """
         c = self._c
         if agent.unreachable is not None:
             return "is unreachable"
@@ -122,7 +125,7 @@ class Room:
         if not self.reservation.where.allows(agent.agent_id, agent.host):
             return "does not have the attributes"
         bundle, has_gpus = self.reservation.bundle, "gpus" in agent.total.plain.scalars
-        # Work without GPUs gets only the surplus of such an agent, even within a reservation.
+        # Work without GPUs gets only the surplus of an agent with GPUs, even within a reservation.
         if bundle and has_gpus and "gpus" not in bundle.scalars and c.options.filter_gpu_resources:
             return "has GPUs, so only a bundle with GPUs can be booked there"
         return self._why_owned(AgentRow(agent.agent_id, agent.host, agent.total))
@@ -156,7 +159,7 @@ class Room:
         return left
 
     def staying(self, agent: Agent) -> list[Obstacle]:
-        """Return what other roles would still hold at the start, youngest first.
+        """Return other roles' allocations that outlast the reservation's start, youngest first.
 
         The part that lies within another reservation on the agent is left out.
         """
@@ -179,7 +182,7 @@ class Room:
         return found
 
     def obstacles(self, agent: Agent, count: int = 0) -> list[Obstacle]:
-        """Return what must leave to make room for `count` bundles, or for the whole agent."""
+        """Return the allocations that must end to free `count` bundles, or the whole agent."""
         staying, size = self.staying(agent), self.reservation.bundle.scalars
         if not size:
             return staying
@@ -199,7 +202,7 @@ def _left_s(task: Task, now: Now) -> float:
 
 
 def _beyond(held: list[Obstacle], role: str, booked: Mapping[str, int]) -> list[Obstacle]:
-    """Remove from `held` the part that `role` has within what is booked for it."""
+    """Return `held` without the resources that `role` uses within its `booked` amounts."""
     left, found = Counter(booked), []
     for each in held:
         rest = Counter(each.scalars)

@@ -26,7 +26,7 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
             # A message can make an executor run anything as its user.
             framework.caller.require(Action.RUN_TASKS, framework.user_of(executor))
         elif c.lingers(agent.agent_id, framework.framework_id, "executor", call.executor_id.value):
-            # It belongs to a removed framework that had this ID.
+            # The executor belongs to a removed framework that had this ID.
             raise NotFound("executor", call.executor_id.value, f"not on agent {agent.agent_id!r}")
     except (Forbidden, NotFound) as refusal:
         c.refuse_call(framework, sched.Call.MESSAGE, refusal, now)

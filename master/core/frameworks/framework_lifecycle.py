@@ -160,7 +160,8 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
     roles = checked_roles(info)
     check_info(info)
     permissions.set_principal("subscribe.framework_info.principal", info, caller)
-    # The job scheduler must be able to kill its tasks, so its roles are withdrawn instead.
+    # The job scheduler must be able to subscribe in order to kill its tasks, so a forbidden role is
+    # withdrawn instead of rejected.
     if not caller.is_job:
         permissions.authorize_roles(caller, Action.REGISTER_FRAMEWORKS, roles)
         plans.check_roles(c, roles, c.frameworks.get(framework_id))

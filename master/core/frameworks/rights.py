@@ -15,7 +15,8 @@ from mesos_py.v1 import scheduler_pb2 as sched
 def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
     """Stop allocating to a framework in the roles that it has lost, and resume in the others.
 
-    It stays connected, because a disconnect would kill its tasks after the failover timeout.
+    The framework stays connected, because a disconnect would kill its tasks after the failover
+    timeout.
     """
     # Only a new denial is audited.
     caller = framework.caller

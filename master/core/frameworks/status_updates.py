@@ -125,7 +125,7 @@ def apply(
         # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
         if task.pause is not None:
-            # After the release, so that offers of the CPUs that it lent stay valid.
+            # End the loan after the release, so that offers of the task's lent CPUs stay valid.
             pauses.end_loan(c, task, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
         if state in _RETURNED and state != task.update_state and status.not_on_agent:

@@ -46,7 +46,7 @@ class AgentCommand:
         self.operation = operation
         self.infos: list[pb.TaskInfo] = []
         self.new_executors: list[str] = []
-        # The wall time that its tasks and executors share as their launch time.
+        # The wall-clock launch time of all tasks and executors in this plan.
         self.launched_s = 0.0
 
 
@@ -60,7 +60,8 @@ class ValidTask:
         self.task = task
         self.executor = executor
         self.needed = needed
-        # The operations of a claim. `needed` then has the disk from which they make a volume.
+        # A claim's volume operations. If there are any, `needed` includes the disk from which the
+        # volume is created.
         self.operations: tuple[pb.Offer.Operation, ...] = ()
 
     @property

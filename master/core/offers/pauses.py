@@ -38,7 +38,8 @@ def apply_plans(c: Cluster, now: Now) -> None:
     """Begin, prolong and end pauses as the allocator requests after a cycle."""
     # Allocators written for earlier releases lack this method.
     plans: list[alloc.Pause] = getattr(c.allocator, "pauses", list)()
-    # Pauses go first, so that CPUs which only change lenders stay on offer.
+    # Apply pauses before resumes, so that offers stay valid when one paused task replaces another
+    # as the lender.
     for plan in sorted(plans, key=lambda each: each.until_s is None):
         task = _find(c, plan.framework_id, plan.task_id)
         if task is None or task.agent_id != plan.agent_id or not _apply(c, task, plan, now):
@@ -51,7 +52,7 @@ def _apply(c: Cluster, task: Task, plan: alloc.Pause, now: Now) -> bool:
         was_paused = task.is_paused
         resume(c, task, now)
         return was_paused
-    # A lease cannot be prolonged either while the agent is disconnected.
+    # This check also applies to extending a pause, which needs a connected agent.
     if not task.can_pause_on(c.agents[task.agent_id]):
         return False
     state = task.pause = task.pause or PauseState()
@@ -98,7 +99,10 @@ def end_loan(c: Cluster, task: Task, now: Now) -> None:
 
 
 def agent_lost(c: Cluster, task: Task, now: Now) -> None:
-    """End the loan of a task whose agent is lost. If the agent returns, its report decides."""
+    """End the CPU loan of a task whose agent is lost.
+
+    If the agent returns, its report determines whether the task is still paused.
+    """
     end_loan(c, task, now)
     if task.pause is not None:
         task.pause.sequence = 0
@@ -128,9 +132,10 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdatePause, now: N
         return  # The task has ended in the meantime.
     state, was_paused = task.pause, task.is_paused
     if call.sequence != state.sequence:
-        return  # The agent will also answer the later command.
+        return  # The update is outdated; the agent will also answer the newer command.
     if was_paused and call.pause.paused and not call.failed:
-        # A confirmation. The master's own times stand, since the allocator has planned with them.
+        # The agent confirms the pause. Keep the master's times, because the allocator has planned
+        # with them.
         return
     if was_paused:
         # After a failure, the agent also reports the thaw, which must not end the wait for a retry.

@@ -55,7 +55,7 @@ def _active(c: Cluster, plan: alloc.Revocation) -> list[ActiveRevocation]:
 
 
 def _reduce(c: Cluster, revocation: ActiveRevocation, plan: alloc.Revocation, now: Now) -> None:
-    """Ask for less by the same deadline."""
+    """Replace a revocation's plan with a smaller plan, keeping the deadline."""
     revocation.plan = plan
     if not revocation.overdue:
         _rescind_inverse_offer(c, revocation)
@@ -195,7 +195,8 @@ def on_deadline(c: Cluster, name: str, now: Now) -> None:
     """Enforce a revocation whose deadline has passed."""
     revocation = c.revocations.by_name[name]
     revocation.overdue = True
-    # What its kills free must be credited to it, not to one whose victims still run.
+    # Sort overdue revocations first, so that the resources freed by their kills are not credited to
+    # a revocation whose victims still run.
     c.revocations.accounts[revocation.key].revocations.sort(key=lambda each: not each.overdue)
     _rescind_inverse_offer(c, revocation)
     _advance(c, revocation.key, now)
@@ -255,7 +256,8 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int], now
 def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
     is_long = task.kill_grace_s > c.options.revocation_kill_grace_s
     revocation.killed += 1
-    # A task that was already stopping loses only part of its grace period.
+    # A task that was already stopping does not count as preempted: it loses only part of its grace
+    # period.
     if not task.kill_pending:
         c.counters["tasks_preempted"] += 1
         preemption.mark(c, task, revocation.plan.reason)

@@ -25,7 +25,7 @@ MAX_LOOKUPS: Final = 20
 def for_subscription(c: Cluster, framework: Framework) -> Iterable[pb.Resource]:
     """Return the guarantee for SUBSCRIBED. The allocator must already know the framework."""
     state = c.guarantees
-    # Until most agents are back, the result would be wrong.
+    # After a failover, the guarantee would be wrong until most agents have re-registered.
     if state.looked_up < MAX_LOOKUPS and not c.recovery.held:
         state.looked_up += 1
         framework.guaranteed = _guarantee_of(_query_allocator(c), framework)

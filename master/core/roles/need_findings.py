@@ -104,7 +104,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
 def _why_no_room(
     need: Need, agents: Sequence[AgentRow], free: _Amounts, on_surplus: bool, now: Now
 ) -> str:
-    """Say what keeps a need from starting on the agents that could hold it, or return ""."""
+    """Explain why a need cannot start now on the agents large enough for it, or return ""."""
     count = _together(need)
     wanted = _gang(need) if count > 1 else str(need.resources)
     if (room := _room(need, agents, free)) < count:
@@ -142,7 +142,7 @@ def _surplus(agent: AgentRow, free: Resources) -> Resources:
 
 
 def _beside(agent: AgentRow, windows: Sequence[Window], free: Resources) -> Resources:
-    """Return at least what some windows leave of the free resources.
+    """Return an upper bound on the free resources that remain outside the given windows.
 
     The allocator may leave less, because it also counts the tasks that will still be running.
     """

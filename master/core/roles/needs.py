@@ -144,7 +144,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         spent = used.setdefault(limiting, {})
         count, short = _allowed(resources, requested, limit, spent)
         if count < requested:
-            # Revoking for a part of a gang would kill tasks in vain.
+            # Drop the whole gang, because a partial gang cannot use the resources revoked for it.
             count = 0 if item.gang else count
             left = f"reduced from {requested} to {count}" if count else "dropped"
             maximum = f"{milli_text(limit[short])} {short}"

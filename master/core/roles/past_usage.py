@@ -22,7 +22,8 @@ UPDATES_PER_HALF_LIFE: Final = 20
 # The shortest and longest time between two updates for the allocator.
 MIN_UPDATE_S: Final = 0.25
 MAX_UPDATE_S: Final = 60.0
-# Not a divisor of a minute, so that the samples do not keep missing work that starts on a schedule.
+# The longest sampling interval. It does not divide a minute, so that samples do not keep missing
+# work that starts on a schedule.
 MAX_SAMPLE_S: Final = 7.0
 MIN_STORE_S: Final = 5.0
 # The smallest owners are left out of a record that would be larger.

@@ -61,7 +61,7 @@ class Reservation:
 
 
 class Booked(NamedTuple):
-    """What one reservation has on one agent. `resources` is EMPTY for the whole agent."""
+    """A reservation's resources on one agent. `resources` is EMPTY for the whole agent."""
 
     reservation: Reservation
     resources: Resources

@@ -202,7 +202,7 @@ class Cluster:
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
         self.machines = self.latest_machines = Machines()
-        # Likewise for advance reservations.
+        # The durable advance reservations, and the latest ones including pending writes.
         self.calendar = self.latest_calendar = Calendar()
         self.windows = Windows()
         self.past_usage = UsageMeans(half_s) if (half_s := options.usage_half_life_s) else None
@@ -213,7 +213,8 @@ class Cluster:
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
-        # A `Counter` is slower to increment. Read with `get`, or the name becomes a metric.
+        # A defaultdict is faster to increment than a `Counter`. Read with `get`, because indexing
+        # creates an entry that is exported as a metric.
         self.counters: defaultdict[str, int] = defaultdict(int)
         # The total length of the pauses that have ended in this term.
         self.paused_seconds = 0.0
@@ -414,7 +415,8 @@ class Cluster:
         """Describe a framework for the allocator."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
         gpu_capable = any(each.type == gpu for each in framework.info.capabilities)
-        # Tasks that start before their owner is durable could change hands in a failover.
+        # Make no offers until the framework's owner record is durable. Otherwise another principal
+        # could take over the tasks after a failover.
         is_owned = not self.owners.is_pending(framework.framework_id)
         return FrameworkRow(
             framework_id=framework.framework_id,

@@ -60,7 +60,7 @@ class TenantLedger(Ledger):
         ]
 
     def tenants(self, agent_id: str) -> list[Tenant]:
-        """Return the agent's tasks, except those that end as soon as a revocation could."""
+        """Return the agent's tasks, except terminating tasks that a revocation could not hasten."""
         devices = self._agents[agent_id].devices if agent_id in self._agents else ()
         missing = {
             each.name: each.resource for each in devices if each.problem and not each.withheld
@@ -124,12 +124,14 @@ class TenantLedger(Ledger):
         ]
 
     def _tenant(self, task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
-        """Describe a task. Every pass of the scheduler reads it, so the last result is reused.
+        """Describe a task for the allocator.
 
-        Whoever changes the task's pause must clear `task.tenant`.
+        Every pass reads the description, so it is cached in `task.tenant`. Code that changes the
+        task's pause must clear that cache.
         """
         unit, known, pause = task.unit, task.tenant, task.pause or _NEVER_PAUSED
-        # A task that is being killed serves nobody, and has no more work to lose.
+        # A task that is being killed no longer counts for its service or gang, and has no more work
+        # to lose.
         is_stopping = task.kill_pending and task.has_long_grace
         if is_stopping:
             unit = unit._replace(gang="", service="", min_ready=0)

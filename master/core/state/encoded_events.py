@@ -19,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 _MAX_CACHED_RESOURCES: Final = 1024
 _MAX_CACHED_BYTES: Final = 4096
-# The tags and lengths of shorter values are encoded in advance.
+# The tags and lengths of values shorter than this are encoded in advance.
 _MAX_SHORT_BYTES: Final = 512
 
 

@@ -70,7 +70,8 @@ class Row:
     allocated: dict[Holder, Resources] = field(default_factory=dict)
     # Offered and allocated scalars, excluding the short-task share. None until first needed.
     long: dict[str, int] | None = None
-    # The scalars to keep out of `total`, if any, and the resources taken for them so far.
+    # `unavailable` is the amount to keep out of `total`. `withheld` is the part that has been
+    # removed so far.
     unavailable: Mapping[str, int] | None = None
     withheld: Resources = EMPTY
     # Thousandths of CPUs that are in use beyond the total and the loans.
@@ -288,10 +289,11 @@ class Ledger:
         self._first_version = max(self._first_version, row.version + 1)
 
     def withhold(self, agent_id: str, unavailable: Mapping[str, int] | None = None) -> bool:
-        """Keep scalars out of the agent's total, as far as they are free, unreserved ones first.
+        """Remove unavailable scalars from the agent's total, as far as they are free.
 
-        `unavailable` replaces the earlier amounts. Without it, those are taken again, from what is
-        free now. Returns whether the total has changed.
+        Unreserved resources are removed first. `unavailable` replaces the previous amounts. If it
+        is None, the previous amounts are applied again to the resources that are free now. Returns
+        whether the total has changed.
         """
         row = self._rows[agent_id]
         if unavailable is not None:
@@ -451,7 +453,10 @@ class Ledger:
             self.touch(agent_id)
 
     def recall(self, agent_id: str, holder: Holder) -> bool:
-        """End a task's loan, overdrawing the agent by what is not free. Return False if none."""
+        """End a task's CPU loan, or return False if the task has none.
+
+        If the lent CPUs are still in use, the agent becomes overdrawn by that amount.
+        """
         loans = self._loans.get(agent_id)
         if loans is None or holder not in loans:
             return False

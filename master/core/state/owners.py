@@ -1,8 +1,8 @@
 """Remember the principal and user of each framework ID.
 
-They are in the registry, because a new leader knows no frameworks until their agents return. In
-that interval anyone could otherwise subscribe with another principal's ID or change its user. The
-record outlives its framework, whose containers and sandboxes may still exist.
+These owner records are stored in the registry, because a new leader knows no frameworks until their
+agents return. In that interval anyone could otherwise subscribe with another principal's ID or
+change its user. The record outlives its framework, whose containers and sandboxes may still exist.
 """
 
 from __future__ import annotations

@@ -75,7 +75,8 @@ class Task:
     kill_cause: KillCause | None = None
     # Whether the pending kill allows more time than a revocation would.
     has_long_grace: bool = False
-    # When it ended or became unreachable. Unlike `ended_wall_s`, it is on the master's clock.
+    # When the task ended or became unreachable. Unlike `ended_wall_s`, this time is on the master's
+    # clock.
     released_wall_s: float | None = None
     # None if the task has never been paused.
     pause: PauseState | None = None
@@ -135,14 +136,14 @@ class Task:
 
     @property
     def is_terminating(self) -> bool:
-        """Whether the task has ended, or will end as soon as a revocation could make it."""
+        """Whether the task has ended, or is being killed at least as fast as by a revocation."""
         return is_terminal(self.state) or (self.kill_pending and not self.has_long_grace)
 
     @property
     def until_s(self) -> float:
         """The monotonic time at which the task reaches its time limit, or infinity.
 
-        Pauses that have ended postpone it. The current pause does not count yet.
+        Pauses that have ended postpone the limit. The current pause does not count yet.
         """
         if self.extras is None or self.launched_s == -math.inf:
             return math.inf
@@ -154,7 +155,7 @@ class Task:
         return self.pause is not None and self.pause.since_s is not None
 
     def can_pause_on(self, agent: Agent) -> bool:
-        """Return whether the task allows pausing, and `agent`, its own, can pause it now."""
+        """Return whether the task allows pausing, and its agent can pause it now."""
         return (
             self.unit.pausable
             and not self.unit.service
@@ -180,7 +181,7 @@ class Task:
 def _unit_of(extras: pb.Task) -> UnitLabels:
     unit = unit_labels(extras.labels)
     if unit.pausable and has_whole_cores(extras.labels):
-        # No other task could use its exclusive cores.
+        # Pausing would be useless, because no other task could use this task's exclusive cores.
         unit = unit._replace(pausable=False)
     job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
     # The job scheduler of 0.3.0 did not mark services, so any of its tasks may be a database.
@@ -233,7 +234,7 @@ class Executor:
     role: str
     info: pb.ExecutorInfo
     resources: Resources
-    # Set if the framework had another user when it launched the executor.
+    # The framework's user at the executor's launch, if that differs from the current user.
     user: str = ""
     launched_wall_s: float = 0.0
 
@@ -307,7 +308,7 @@ class InverseOffer:
     resources: Resources
     # The stream on which the inverse offer was sent.
     link: int
-    # Set if it announces a drain instead of scheduled maintenance.
+    # Set if the inverse offer announces a drain instead of scheduled maintenance.
     drain_deadline_ns: int | None = None
 
 
@@ -405,7 +406,8 @@ class Framework:
     link: int | None = None
     # The scheduler that subscribed last.
     caller: Caller = UNRESTRICTED
-    # The roles that the ACLs no longer allow it. It keeps its tasks in them, and gets nothing new.
+    # The roles that the ACLs no longer allow. The framework keeps its tasks in these roles, but
+    # gets no new resources.
     withdrawn_roles: frozenset[str] = frozenset()
     # Some of the users, other than `info.user`, that its tasks were launched as.
     task_users: set[str] = field(default_factory=set)
@@ -416,7 +418,7 @@ class Framework:
     stream_attempt: StreamAttempt = NO_ATTEMPT
     # Known only from what agents reported; it has not subscribed to this master.
     recovered: bool = False
-    # Its last stream ended through a fault of this master, such as a crashed front end.
+    # Whether the last stream ended through a fault of this master, such as a crashed front end.
     interrupted: bool = False
     # The ID predates this term, so the framework may have tasks on agents that have not
     # re-registered. Kills of such tasks wait in `early_kills`.
@@ -450,7 +452,7 @@ class Framework:
     encoded_info: bytes = field(init=False, repr=False)
     multi_role: bool = field(init=False)
     refines: bool = field(init=False)
-    # Whether it sets `uses_gpu_surplus` and lacks the GPU_RESOURCES capability.
+    # Whether the framework sets `uses_gpu_surplus` and lacks the GPU_RESOURCES capability.
     wants_gpu_surplus: bool = field(init=False)
 
     def __post_init__(self) -> None:
@@ -564,7 +566,7 @@ class Agent:
     terminal_acks: dict[bytes, tuple[str, str, int]] = field(default_factory=dict)
     executors: set[tuple[str, str]] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
-    # Framework IDs under which it reported containers of an earlier owner.
+    # Framework IDs under which the agent reported containers of an earlier owner.
     reused_ids: frozenset[str] = frozenset()
     # By uuid.
     operations: dict[bytes, Operation] = field(default_factory=dict)
@@ -583,22 +585,23 @@ class Agent:
     drain_sent: bool = False
     # The latest report since the agent last registered.
     network: pb.NetworkUsage | None = None
-    # None if the agent does not report it.
+    # The agent's security policy, or None if the agent does not report one.
     policy: PolicyStatus | None = None
     # See `master.core.agents.clones`.
     origin: str = ""
-    # Other processes that claimed its ID: instance -> value of `round_trips` at that time.
+    # Other processes that claimed this agent's ID: instance -> value of `round_trips` at that time.
     rivals: dict[str, int] = field(default_factory=dict)
-    # As in its last REGISTER call; None if it keeps no task history.
+    # The value from the last REGISTER call; None if the agent keeps no task history.
     has_history: bool | None = None
-    # Its failing health checks: name -> message.
+    # The messages of the agent's failing health checks, by check name.
     problems: dict[str, str] = field(default_factory=dict)
     devices: tuple[Device, ...] = ()
-    # Whether it handles PAUSE_TASK, and the number of the last one.
+    # Whether the agent handles PAUSE_TASK. `pause_sequence` numbers those events.
     can_pause: bool = False
     can_signal: bool = False
     pause_sequence: int = 0
-    # Whether a claim waits for victims here. A pause would give their CPUs to other work.
+    # Whether a claim is waiting for preempted tasks on this agent to exit. Pausing those tasks
+    # would give their CPUs to other work.
     is_preempting: bool = False
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None

@@ -33,7 +33,8 @@ class Windows:
     def __init__(self) -> None:
         # Wall-clock time minus monotonic time.
         self._offset_s = math.inf
-        # Whether a reservation lacks agents, so that a change of any agent is worth a review.
+        # Whether a reservation lacks agents. If so, any agent change triggers a review of the
+        # calendar.
         self.awaits_agents = False
 
     def synchronize(self, now: Now) -> bool:

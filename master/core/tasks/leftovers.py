@@ -17,7 +17,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 REVIEW_S: Final = 5.0
-# Work that has room waits for less than this.
+# Work that has waited longer than this is assumed to be short of resources.
 _PATIENCE_S: Final = 2.0
 _REMOVED: Final = pb.TaskStatus.REASON_FRAMEWORK_REMOVED
 

@@ -32,7 +32,8 @@ _TIMEOUT_MARGIN_S: Final = 15.0
 def commit(c: Cluster, framework: Framework, call: Commit, now: Now) -> None:
     """Answer a commit with COMMIT_RESULT. If it is pending, a final result follows later."""
     if c.owners.is_pending(framework.framework_id):
-        # Tasks that start before their owner is durable could change hands in a failover.
+        # Wait until the framework's owner record is durable. Otherwise another principal could take
+        # over the tasks after a failover.
         c.registry.write({}, partial(_resume, c, framework, framework.link, call), now)
         return
     history = c.transactions.histories.get(framework.framework_id)

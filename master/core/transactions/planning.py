@@ -159,7 +159,7 @@ class Planner:
         return None
 
     def _may_find_more(self, claims: AgentClaims) -> bool:
-        """Return whether offers or victims could serve a claim although what is free is held."""
+        """Return whether offers or victims could serve a claim that was denied free resources."""
         agent = claims.plan.agent
         has_offers = bool(agent.offers) and not claims.waits
         return has_offers or (self._call.preempt and self._c.ledger.lent(agent.agent_id) > 0)
@@ -176,7 +176,8 @@ class Planner:
             self.gate.release(agent_id, tenant)
         wanted = needed
         if "cpus" in needed.scalars:
-            # The first CPUs that victims release go to the tasks that have lent theirs.
+            # CPUs freed by victims first repay the paused tasks' loans, so the claim must free that
+            # many more.
             wanted = needed + claims.overdraft + _cpus(self._c.ledger.lent(agent_id))
         if self._call.preempt and not available.contains(wanted):
             victims = self._choose_victims(claims, without(wanted, available))

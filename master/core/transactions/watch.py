@@ -127,7 +127,8 @@ def reauthorize(c: Cluster, now: Now) -> None:
 
 def _authorize(c: Cluster, framework: Framework) -> None:
     authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
-    # Without a view, jobs wait with this reason instead of failing their launches.
+    # Refuse the watch for a withdrawn role, so that jobs wait with this reason instead of failing
+    # their launches.
     for role in framework.withdrawn_roles if framework.caller.is_job else ():
         if (refusal := role_refusal(c, framework.caller, role)) is not None:
             raise refusal

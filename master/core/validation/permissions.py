@@ -76,10 +76,11 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
 def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
     """Reject a new framework that would appear in another tenant's listings.
 
-    Other users are accepted, because a framework that sets each task's user never runs as its own.
+    Any other `info.user` is accepted, because a framework that sets each task's user never runs
+    anything as `info.user`.
     """
     if caller.is_job:
-        return  # The user was authorized when the job was applied, and is again at each launch.
+        return  # A job's user is authorized when the job is applied, and again at each launch.
     user, view = effective_user(info.user), Action.VIEW_FRAMEWORKS
     if not caller.may(view, user) and caller.policy.authorizer.grants_object(view, user):
         caller.require(Action.RUN_TASKS, user)

@@ -19,7 +19,8 @@ _SCALABLE: Final = (*TIMES, "duration", "time_limit", *AMOUNTS)
 FIELDS: Final = (*_SCALABLE, *COUNTS, "role", "gang", "user", "job", "kind", "pausable", "same")
 _SCALED: Final = re.compile(r"(.+)([*/]) *([0-9]{1,15}(?:\.[0-9]{1,15})?(?:e-?[0-9]{1,2})?)")
 
-# Column names by field, in the syntax of --column. Known names are separated by spaces.
+# A map from each job field to its column, in the syntax of --column. The built-in maps list several
+# candidate columns for a field, separated by spaces.
 Names: TypeAlias = Mapping[str, str]
 
 

@@ -39,7 +39,8 @@ _OWN_NAMES: Final = {field: field for field, names in NAMES.items() if field in 
 
 def read_csv(table: Table, chosen: Names) -> Trace:
     """Read one job per row. Raises InvalidValue naming the line and field."""
-    # In a file that was written for this command, other names mean something else.
+    # If the file has this command's own column names, ignore the aliases from other trace formats,
+    # which could mean something else here.
     is_own = {"submit", "duration", "cpus"} <= set(table.keys)
     sources, trace = select(table, _OWN_NAMES if is_own else NAMES, chosen), Trace()
     note_columns(table, sources, trace.notes)

@@ -70,7 +70,8 @@ class Table:
     def _is_comment(self, line: str) -> bool:
         if not line.lstrip().startswith(_COMMENTS):
             return False
-        # A full row may start with an ID such as #12, but not with such a time.
+        # A row with all its cells is data if it starts with an ID such as #12. That cannot be the
+        # case if the first column is the submit time.
         is_full = line.count(self.delimiter) >= len(self.first) - 1
         return not is_full or line.startswith(("# ", "// ")) or self.keys[0].startswith("submi")
 
@@ -112,10 +113,11 @@ def find_table(name: str, text: str, known: Collection[str]) -> Table:
     best = max(found, key=lambda each: each[0])[1]
     if best.has_header:
         return best
-    # Rows may leave out their last cells, so the widest need not be the first.
+    # Rows may leave out their last cells, so the table may start above its widest row.
     rows = [t for (_, plain, n), t in found if plain and n > 2 and t.delimiter == best.delimiter]
     rows = rows or [best]
-    # Every job has numbers. Of the lines above the first one, a title fills fewer cells.
+    # The first row with a number is a job. The header is the fullest line above that row, because a
+    # title fills fewer cells.
     above = list(takewhile(lambda t: not any(cell[:1].isdigit() for cell in t.first), rows))
     if not above:
         return rows[0]

@@ -85,7 +85,10 @@ def job_service(clock: Clock) -> JobService:
 
 
 def _with_ports(each: Resources) -> Resources:
-    """Add a port for each gang that could have its leader on the agent. Spare ones cost time."""
+    """Add a port for each gang that could have its leader on the agent.
+
+    The range is kept small, because extra ports slow down the replay.
+    """
     count = min(_MAX_PORTS, max(_MIN_PORTS, 10 * each.scalars.get("cpus", 0) // MILLI))
     return each + Resources.parse(f"ports:[2000-{2000 + count}]")
 
@@ -128,7 +131,7 @@ class Workload(Protocol):
 
 
 class _Alarm:
-    """A callback that is scheduled for the earliest of the times that were asked for."""
+    """A timer that fires at the earliest of the requested times."""
 
     def __init__(self, loop: EventLoop, callback: Callable[[], None]) -> None:
         self._loop, self._callback = loop, callback
@@ -157,7 +160,7 @@ class JobCluster:
         self._agent_ids: dict[int, str] = {}
         # The number of the latest PAUSE_TASK of each task that is paused.
         self._sequences: dict[str, int] = {}
-        # The job scheduler's streams and the master's links, by each other.
+        # Maps from the job scheduler's stream numbers to the master's link numbers, and back.
         self._links: dict[int, int] = {}
         self._streams: dict[int, int] = {}
         # Neither core may be called while the master runs, so the master's output waits here.

@@ -22,7 +22,7 @@ from mesos_py.v1.types_pb2 import TaskInfo, TaskPause
 
 # A task whose duration equals its time limit must finish despite rounding.
 _TOLERANCE_S: Final = 0.001
-# Every delay of the master and the job scheduler is shorter.
+# An idle period that is longer than any delay in the master or the job scheduler.
 _IDLE_S: Final = 900.0
 # The intervals of a plan repeat within this time.
 _WEEK_S: Final = 7 * 86_400.0

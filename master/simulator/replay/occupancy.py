@@ -13,7 +13,7 @@ from master.simulator.replay.windows import Window
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
-# Even on an idle cluster a start takes a moment, which is not a wait for resources.
+# Shorter waits are ignored, because a start takes a moment even on an idle cluster.
 _MIN_WAIT_S: Final = 5.0
 # The victims of a reservation get their notice before it starts, and may exit early.
 _NOTICE_S: Final = 60.0
@@ -65,7 +65,7 @@ def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Js
 
 
 def _is_served(starts: Sequence[Start], booked: Resources, at_s: float) -> bool:
-    """Return whether no waiting task or gang fits in what the running ones leave of `booked`."""
+    """Return whether no waiting task or gang fits in the unused part of `booked` at `at_s`."""
     left = dict(booked.scalars)
     for start in starts:
         if start.start_s <= at_s < start.end_s:

@@ -55,7 +55,7 @@ def _waits(runs: Runs, longest_s: float) -> bytes:
     axes, right_s = _axes(), max(10, 1.5 * longest_s)
     for index, (name, starts) in enumerate(runs.items()):
         waits, weights = [s.wait_s for s in starts], [s.weight for s in starts]
-        # The weightless point extends every curve to the right edge.
+        # An extra point with weight 0 extends every curve to the right edge.
         axes.ecdf([*waits, right_s], [*weights, 0], **_style(index, name))
     axes.set_xscale("symlog", linthresh=1, linscale=0.5)
     axes.set_xticks(list(_WAIT_TICKS), list(_WAIT_TICKS.values()))

@@ -62,7 +62,8 @@ class _Player:
             # The master's bookings also change with time.
             cluster.on_tick = self._schedule
         self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
-        # A need restarts the master's rate limits, which a job that follows closely would notice.
+        # Declaring a need restarts the master's rate limits, which affects jobs submitted within
+        # this time.
         self._quiet_s = options.revocation_interval_s + PUSH_INTERVAL_S
         for job in jobs:
             self.loop.at(job.submit_s, self._submit, job)
@@ -120,7 +121,7 @@ class _Player:
         return bool(ready) and ready[0].start_next()
 
     def _is_quiet(self) -> bool:
-        """Return whether a need that is met at once would leave no trace in the master."""
+        """Return whether the next job is too far ahead to be affected by declaring a need now."""
         return self._submissions[-1] > self.loop.now_s + self._quiet_s
 
     def _take_turns(self) -> None:

@@ -107,7 +107,8 @@ class RoleQueue:
         if len(self._queue) == 1 and not self._needs:
             for queued, counts in self._placements():
                 if sum(counts.values()) == queued.left:
-                    # Keep the number of allocation cycles, which decides the order of offers.
+                    # Run as many allocation cycles as for a declared job, because the cycle count
+                    # decides the order of offers.
                     self._settle()
                     self._commit(queued, counts)
                     return True
@@ -182,7 +183,8 @@ class RoleQueue:
             if count:
                 counts[agent_id] = count
             left -= count
-            # Without bookings, only limits and guarantees refuse, and no other agent would help.
+            # Without bookings, a refusal comes from a limit or guarantee, so trying other agents
+            # would not help.
             if not left or (skip is not None and not self._needs):
                 break
         return counts

@@ -50,7 +50,7 @@ class JobRow(Cells):
             notes["jobs that started before their submission, so their wait is unknown"] += 1
             wait_s = None
         if (limit_s := self.limit()) < run_s:
-            # Many of these suggest limits in minutes or hours.
+            # A high count suggests that the file gives time limits in minutes or hours.
             notes["jobs whose time_limit was shorter than their duration and was raised to it"] += 1
             limit_s = run_s
         role = check_role(f"{self.where}: role", "_".join(self.raw("role").split()) or "*")

@@ -97,7 +97,8 @@ def _job_rows(
 ) -> Iterator[tuple[str, list[str]]]:
     free = [at for at, key in enumerate(table.keys) if _FREE_TEXT.fullmatch(key)]
     used = [source.position for source in sources.values()]
-    # Otherwise it matters which of the free texts has the extra delimiters.
+    # Extra delimiters in free-text columns can be dropped only if no used column is among or
+    # between those columns.
     can_join = bool(free) and not any(free[0] <= at <= free[-1] for at in used)
     width = len(table.first)
     for where, cells in table.rows(notes, raw=table.delimiter == "|"):

@@ -86,7 +86,7 @@ def count_fitting(available: Resources, each: Resources) -> int:
     return min(available.scalars.get(name, 0) // milli for name, milli in each.scalars.items())
 
 
-# Reusing the result also reuses its protobuf form.
+# Cached, so that the result's protobuf form is also built only once.
 @lru_cache(maxsize=4096)
 def multiple(each: Resources, count: int) -> Resources:
     """Return the resources of `count` tasks of a size."""

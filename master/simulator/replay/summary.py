@@ -17,7 +17,7 @@ from mesos_py.resources.vector import MILLI
 
 
 def summarize(jobs: Sequence[TraceJob], outcome: Outcome, total: Resources | None) -> Json:
-    """Return the results overall, by role and by user. Some need the cluster's `total`."""
+    """Return the results overall, by role and by user. Some metrics need `total`."""
     makespan_s = max((s.end_s for s in outcome.starts), default=0.0)
 
     def by(key: Callable[[TraceJob], str]) -> dict[str, Json]:
@@ -100,7 +100,10 @@ def _work(spans: Iterable[tuple[TraceJob, float]]) -> dict[str, float]:
 
 
 def _turnaround(jobs: Sequence[TraceJob], starts: Sequence[Start]) -> Json:
-    """Measure the batch jobs that finished. A delay is relative to an empty, endless cluster."""
+    """Compute the turnaround and delay of the batch jobs that finished.
+
+    A delay is relative to the job's end on an idle cluster of unlimited size.
+    """
     left: Counter[object] = Counter()
     submitted: dict[object, float] = {}
     ideal: dict[object, float] = {}

@@ -12,7 +12,7 @@ from mesos_py.resources import Resources
 
 # Larger values are usually milliseconds, and would lose precision in virtual time.
 MAX_SECONDS: Final = 1e11
-# Job files accept no longer timeout.
+# The longest timeout that a job file accepts.
 MAX_LIMIT_S: Final = 3650 * 86_400.0
 MAX_COUNT: Final = 1_000_000
 # The only attribute that simulated agents have.

@@ -54,7 +54,7 @@ class EventStreams:
 
 
 async def _wait_for_frames(jobs: JobHost, request: web.Request, poll: Request) -> bytes:
-    """Skip empty batches, whose timing would reveal other tenants' events."""
+    """Wait for a non-empty batch. The timing of empty ones would reveal other tenants' events."""
     while not (frames := await _next_frames(jobs, request, poll)):
         pass
     return frames

@@ -19,7 +19,7 @@ def server_info(leader: Address, scheme: str, *, is_ha: bool) -> dict[str, objec
         "buildref": f"mesos-py-{VERSION}",
         "elected": True,
         "leader": str(leader),
-        # Jobs run under several frameworks.
+        # There is no single ID, because jobs run under several frameworks.
         "frameworkId": None,
         "marathon_config": {
             "checkpoint": True,

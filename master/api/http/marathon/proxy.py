@@ -107,7 +107,8 @@ class LeaderProxy:
         headers[_CLIENT_ADDRESS] = request.remote or ""
         if chain := peer_chain(request.transport):
             headers[_CLIENT_CHAIN] = quote(chain)
-        # Normalizing ".." could lead to a route that takes the standby's certificate as a login.
+        # Pass the path on unchanged. Normalizing ".." could lead to a route that accepts the
+        # standby's certificate as a login.
         url = URL(f"{identity.scheme}://{leader}{request.rel_url.raw_path_qs}", encoded=True)
         # Each request has its own connection, so clients share nothing and renewals take effect.
         connector = Connector(ssl=identity.ssl_context() or True)

@@ -24,8 +24,8 @@ MAX_STALL_S: Final = 30.0
 class Budget:
     """A limit that open requests share.
 
-    Beyond it, the principal that holds the most loses its oldest connection. Refusing new requests
-    instead would let one principal lock out the others.
+    When the limit is exceeded, the principal that holds the most loses its oldest connection.
+    Refusing new requests instead would let one principal lock out the others.
     """
 
     def __init__(self, limit: int, unit: str) -> None:

@@ -93,7 +93,7 @@ class MarathonApi:
         reply = await jobs.forward(caller_of(request), forwarded)
         headers = {"Content-Type": "application/json", **self._headers(), **reply.headers}
         response, body = web.StreamResponse(status=reply.status, headers=headers), reply.body
-        # The message would keep the output of the whole round in memory.
+        # Drop the reply, which would keep the job scheduler's whole round of output in memory.
         del reply
         response.content_length = len(body)
         resolve_location(request, response)
@@ -137,7 +137,7 @@ def _translate(request: web.Request, body: bytes) -> Request:
             query[name] += f",{value}"
         elif query.setdefault(name, value) != value:
             raise InvalidValue("query", name, "is given more than once")
-    # Marathon has no such parameter. It marks the master's own long polls.
+    # AFTER is not a Marathon parameter. Only the master's own long polls may set it.
     query.pop(AFTER, None)
     parts = [part for part in request.path.split("/") if part]
     path = "/" + "/".join(parts[parts.index("v2") :])
