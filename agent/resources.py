@@ -47,7 +47,7 @@ def detect(work_dir: Path) -> Resources:
 
 
 def offerable(usable: Capacity) -> dict[str, int]:
-    """Return the most milli-CPUs and milli-MB to offer of what a confined agent may use."""
+    """Return the milli-CPUs and milli-MB that an agent confined to `usable` may offer."""
     mem_mb = usable_mb(usable.mem_bytes // MB, 1024)
     return {"cpus": round(usable.cpus * MILLI), "mem": mem_mb * MILLI}
 

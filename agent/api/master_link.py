@@ -135,7 +135,8 @@ class MasterLink:
         self._network_reported: NetworkUsage | None = None
         self._master_accepts_network = False
         self._usage: Call.Usage | None = None
-        # The failing health checks, and those last sent, or None if the master takes no updates.
+        # The failing health checks, and the list last sent to the master. The second is None if the
+        # master does not accept health updates.
         self._problems: list[AgentProblem] = []
         self._problems_reported: list[AgentProblem] | None = None
 
@@ -304,8 +305,8 @@ class MasterLink:
         if first.type == Event.REFUSED:
             refused = first.refused
             is_clone = refused.code == AlreadyExists.code
-            # A master of 0.3.0 refuses an overdrawn agent for good, but the overdraft ends with the
-            # short work that caused it.
+            # A 0.3.0 master permanently refuses an agent whose tasks hold more CPUs than it has.
+            # Retry anyway, because the overdraft ends with the short work that caused it.
             final = refused.final and (
                 refused.shut_down or is_clone or not self._events.reported_overdraft()
             )

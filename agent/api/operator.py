@@ -177,7 +177,8 @@ class AgentOperator(AgentOperatorServiceServicer):
     async def prune_images(self, call: Call, caller: Caller) -> Response:
         """Remove unused images from the agent's own store, if it has one, but not from dockerd."""
         if self._images is not None:
-            # Without a store the call does nothing, and released clients need no permission.
+            # Authorize only if there is a store. Otherwise the call does nothing, and existing
+            # clients make it without the permission.
             caller.require(Action.PRUNE_IMAGES, None)
             caller.record("prune_images")
             excluded = call.prune_images.excluded_images

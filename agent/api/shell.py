@@ -452,7 +452,7 @@ class Shell:
             self._retry = loop.call_later(WRITE_RETRY_S, self._retry_write)
 
     def _take_unblocked(self, error: CheckpointUnwritable) -> list[Effect]:
-        """Give up the held launches and pauses, and take the effects that need not wait."""
+        """Fail the held launches and pauses, and return the effects that need no checkpoint."""
         now, reason = self._now(), f"the checkpoint cannot be written: {error}"
         held = [each for each in self._held if not self.core.withdraw_launch(each, reason, now)]
         for each in held:

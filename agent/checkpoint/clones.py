@@ -39,7 +39,10 @@ def require_unmarked(work_dir: Path, agent_id: str) -> None:
 
 
 def mark(work_dir: Path, agent_id: str, why: str) -> InvalidValue:
-    """Keep a refused clone from trying again while the original is away. Return the error."""
+    """Mark the work directory as a refused clone, and return the error to report.
+
+    The mark keeps the clone from registering later, while the original agent is away.
+    """
     with contextlib.suppress(OSError):
         write_atomically(work_dir / f"{_MARK}{agent_id}", "")
     return _refusal(work_dir, agent_id, why)

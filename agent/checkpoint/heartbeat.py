@@ -40,7 +40,8 @@ class Machine(NamedTuple):
         """Return whether this is the `earlier` host and work directory, possibly rebooted."""
         if self.boot_id == earlier.boot_id:
             return self.origin == earlier.origin
-        # Two running hosts can share neither an address nor their hardware.
+        # The same IP address or hardware means a reboot, because two running hosts can share
+        # neither.
         same_ip = bool(self.ip) and self.ip == earlier.ip
         return same_ip or (bool(self.hardware) and self.hardware == earlier.hardware)
 

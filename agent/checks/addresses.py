@@ -38,7 +38,8 @@ class Addresses:
             raise ProbeUnavailable(f"cannot list the task's addresses: {error}") from None
         await self._refresh(host)
         found = [each for each in self._of_host if each in own or ip_address(each).is_loopback]
-        # Without an answer from DNS, any interface may be the one that the name stands for.
+        # If DNS gave no answer, try every interface, because the agent's name could refer to any of
+        # them.
         found += [each for each in own if (namespaces or not self._of_host) and ":" not in each]
         return [each for each in dict.fromkeys(found) if each != "127.0.0.1"][:_MAX_ADDRESSES]
 

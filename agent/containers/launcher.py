@@ -102,7 +102,7 @@ class TrackedContainer:
     request: StartRequest | None = None
     # The last requested signal.
     signal: Signal | None = None
-    # For an ordered stop: the name of the signal that stands for TERM, or "" for the default.
+    # For an ordered stop: the name of the signal to send instead of TERM, or "" for the default.
     stop_signal: str | None = None
 
 
@@ -481,7 +481,8 @@ class Launcher:
         error = None if done.cancelled() else done.exception()
         if error is None and container.signal is None:
             self._report_digest(spec)
-        # Reporting runs the core's effects, which may have killed the container.
+        # Check the signal again, because reporting runs the core's effects, which may have killed
+        # the container.
         if error is None and container.signal is None:
             self._request(container, spec, *done.result())
             self.flush()
@@ -529,7 +530,8 @@ class Launcher:
                 )
             except (OSError, MesosPyError) as error:
                 self.supervisors.forget(spec.container_id)
-                # The core may still be running the effect that asked for this launch.
+                # Defer the abort, because the core may still be running the effect that requested
+                # this launch.
                 asyncio.get_running_loop().call_soon(self._abort_launch, container, error)
                 return
         elif images is not None:

@@ -134,7 +134,7 @@ class AgentCore:
     # --- Health ----------------------------------------------------------------------------------
 
     def on_health(self, reason: str) -> None:
-        """Return all new tasks with `reason`, or accept them again if it is empty."""
+        """Reject new tasks with `reason`, or accept tasks again if `reason` is empty."""
         self.state.unhealthy = reason
 
     def on_container_returned(self, container_id: str, reason: str, now: Now) -> None:
@@ -142,7 +142,10 @@ class AgentCore:
         returns.return_container(self.state, container_id, reason, now)
 
     def withdraw_launch(self, effect: Effect, reason: str, now: Now) -> bool:
-        """Return the tasks that `effect` would launch. If there are any, it must not be run."""
+        """Hand the tasks that `effect` would launch back to their scheduler.
+
+        Returns whether the effect is a launch. If so, the caller must not run the effect.
+        """
         return returns.withdraw(self.state, effect, reason, now)
 
     # --- Devices ---------------------------------------------------------------------------------
@@ -154,7 +157,7 @@ class AgentCore:
             devices.adopt(self.state)
 
     def settle_devices(self, now: Now) -> None:
-        """Act on what the last events mean for devices. Call this before taking the effects."""
+        """Update the device assignments after the latest events. Call before taking the effects."""
         devices.settle(self.state, now)
 
     # --- Recovery --------------------------------------------------------------------------------

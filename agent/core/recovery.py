@@ -259,7 +259,8 @@ class _Restorer:
             self._unhealthy[saved.container_id] = saved.unhealthy
         self._put(executor)
         if not saved.HasField("owner"):
-            # Pin the owner before an update replaces the framework's record.
+            # Checkpoint the container's owner now, before an update replaces the framework's
+            # record.
             self.s.journal.container(executor)
         if saved.ending and not saved.forced:
             self.s.terminate(executor, self._remaining_grace_s(saved), self._now, send_term=False)

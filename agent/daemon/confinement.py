@@ -46,11 +46,12 @@ def usable_capacity(flags: AgentFlags) -> Capacity:
 
 
 def ceilings(flags: AgentFlags, read_checkpoint: Callable[[], list[Record]]) -> dict[str, int]:
-    """Return the most to offer of each resource that the agent may use only part of."""
+    """Return the maximum to offer of each resource of which the agent may use only a part."""
     host = detect(flags.work_dir).scalars
     usable = offerable(usable_capacity(flags))
     found = {name: milli for name, milli in usable.items() if milli < host.get(name, 0)}
-    # The agent refuses to start with less than its tasks hold, and the tasks would then be killed.
+    # Never go below what the tasks hold. The agent would refuse to start, and the tasks would be
+    # killed.
     held = committed(read_checkpoint()) if found else {}
     for name, milli in found.items():
         log.info("the agent is confined", resource=name, usable=milli_text(milli))
@@ -79,7 +80,8 @@ def committed(records: list[Record]) -> dict[str, int]:
             elif each.kind is Kind.RESERVED:
                 reserved += checkpoint_pb2.Reserved.FromString(data).resources
     held = _amounts([*running, *reserved])
-    # Tasks on reservations and on lent CPUs count twice, but the previous total was enough.
+    # The sum counts tasks on reservations and on lent CPUs twice, so cap it at the agent's previous
+    # total.
     own = agent_record(records)
     return held if own is None else held & _amounts(own.info.resources)
 

@@ -92,7 +92,7 @@ class Registration:
         return 0 if executor is None else describe(executor).volume_bytes
 
     def remove_port_file(self) -> None:
-        """Remove the port file, unless it is another run's."""
+        """Remove the port file, if this run of the agent wrote it."""
         if (port_file := self._base.flags.port_file) is not None and self.announced.is_set():
             port_file.unlink(missing_ok=True)
 

@@ -26,7 +26,10 @@ class MemberTempDirs:
         return temp_dirs.variables(self._work_dir, parts, user)
 
     def remove(self, task_id: str) -> None:
-        """Delete a task's directory in the background. What remains goes with the executor."""
+        """Delete a task's directory in the background.
+
+        Any files that remain are removed with the executor's directory.
+        """
         parts = temp_dirs.parts_of(self._container_id, task_id)
         if temp_dirs.remove_if_empty(self._work_dir, parts):
             return

@@ -14,7 +14,7 @@ from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
 
-# A number of a node that the file leaves to the host.
+# Marks a device number or file mode that the CDI file omits, to be read from the host.
 UNSET: Final = -1
 MAX_ENTRIES: Final = 4 * MAX_DEVICES
 # Valid edits that the agent cannot apply.

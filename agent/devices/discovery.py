@@ -19,7 +19,8 @@ from mesos_py.errors import InvalidValue
 MAX_FILES: Final = 256
 # Includes a common mistake, so that it is reported.
 _SUFFIXES: Final = (".json", ".yaml", ".yml")
-# A mount here is the socket of an optional service, such as nvidia-persistenced.
+# A mount in these directories may be missing, because it is the socket of an optional service such
+# as nvidia-persistenced.
 _RUNTIME_DIRECTORIES: Final = ("/run/", "/var/run/", "/tmp/")
 _LIBRARY: Final = re.compile(r"(.+\.so)\.\d+\.[\d.]+")
 
@@ -52,7 +53,8 @@ class Discovery:
         self._kinds = kinds
         self._directories = directories
         self._files: dict[Path, _File] = {}
-        # Both outlast a device, which is then reported and stays closed to other tasks.
+        # Both maps keep a device that has disappeared, so that the device is reported as missing
+        # and stays closed to other tasks.
         self._devices: dict[str, Device] = {}
         self._numbers: dict[str, DeviceNumber] = {}
 

@@ -166,7 +166,8 @@ class _Writer:
                 write_all(fd, data)
                 self.bytes += len(data)
                 self._progress(self.entries, self.bytes)
-            # A job's files have no time. A constant one would make HTTP caches miss their changes.
+            # A job's files have an mtime of 0, which is not applied: a constant time would make
+            # HTTP caches miss changes.
             if self._exact and mtime:
                 os.utime(fd, (mtime, mtime))
         finally:
@@ -251,7 +252,7 @@ class _Zstd:
 
 
 class _StrictTarInfo(tarfile.TarInfo):
-    """A member whose damaged header is an error. `tarfile` takes one for the archive's end."""
+    """A `TarInfo` that raises on a damaged header, which `tarfile` would treat as the end."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile, /) -> Self:

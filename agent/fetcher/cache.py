@@ -1,8 +1,8 @@
 """Cache of fetched files, shared by tasks with the same user and URI.
 
 Concurrent requests wait for a single download. Eviction takes the least recently used entry of the
-tenant that has most, and never an entry in use. The cache is cleared when the agent starts, and
-must be used from one event loop.
+tenant that uses the most space, and never an entry in use. The cache is cleared when the agent
+starts, and must be used from one event loop.
 """
 
 from __future__ import annotations
@@ -205,7 +205,7 @@ class Cache:
     def _victims(
         self, needed: int, used: Counter[str], requester: str = "", share: int = 0
     ) -> list[Key]:
-        """Choose entries to evict. Only `requester` loses entries while it is within `share`."""
+        """Choose entries to evict. Tenants within `share` are spared, except for `requester`."""
         unused: dict[str, deque[Key]] = {tenant: deque() for tenant in used}
         for key, entry in self._entries.items():
             if entry.ready and not entry.used_by:

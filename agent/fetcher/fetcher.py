@@ -304,7 +304,8 @@ class Fetcher:
                     watch = JobMonitor(job, destination, reservation, turns.working_on, now_s)
                     await self._read_messages(process, job, watch)
                 finally:
-                    # After EOF it is exiting, and `kill` could reap it before asyncio does.
+                    # After EOF the process is already exiting, and `kill` could reap it before
+                    # asyncio does.
                     assert process.stdout is not None
                     if process.returncode is None and not process.stdout.at_eof():
                         with contextlib.suppress(ProcessLookupError):

@@ -29,7 +29,7 @@ class Item(TypedDict):
     checksum: tuple[str, str] | None
     # Descriptor of a cache file to read instead of the URI.
     source: int | None
-    # Whether it is an upload, whose files keep their exact modes and modification times.
+    # Whether the item is an upload, whose files keep their exact modes and modification times.
     upload: NotRequired[bool]
 
 

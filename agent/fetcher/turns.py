@@ -12,7 +12,7 @@ from agent.sharing.slots import FairSlots
 
 
 class OutOfTime(Exception):
-    """The fetch of `turns` timed out in a step that took `spent_s`."""
+    """A fetch timed out. `turns` identifies the fetch, and its last step took `spent_s`."""
 
     def __init__(self, turns: Turns, spent_s: float) -> None:
         super().__init__()

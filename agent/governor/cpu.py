@@ -67,7 +67,7 @@ class ServicePrecedence:
         for group, member in chosen.items():
             with contextlib.suppress(CgroupError):
                 self._raise(group, member.milli_cpus)
-        # Only root can take SCHED_IDLE back.
+        # Mark hogs only when running as root, because only root can undo SCHED_IDLE.
         others = members if chosen and not os.geteuid() else ()
         rivals = {g: e.milli_cpus for e in others for g in e.cgroups("cpu")[:1] if g not in chosen}
         self._hogs.adjust(rivals, now_s)
@@ -80,8 +80,9 @@ class ServicePrecedence:
         for each in members:
             if each.cgroups("cpu") and (accounted := each.cgroups("cpuacct")):
                 parents[accounted[1]].append(each)
-        # Docker containers have a parent of their own. A service with precedence draws most of its
-        # parent's weight, which leaves its siblings little against a hog below the other parent.
+        # Docker containers have a separate parent cgroup. A service with a raised weight takes most
+        # of its parent's CPU time, which would starve its siblings if the other parent contains a
+        # hog.
         hogs = {
             parent
             for parent, below in parents.items()

@@ -95,6 +95,6 @@ def _allow_return(thread: int) -> bool:
 
 def _change_policy(threads: Iterable[int], old: int, new: int) -> None:
     for each in threads:
-        with contextlib.suppress(OSError):  # it has exited
+        with contextlib.suppress(OSError):  # The thread has exited.
             if os.sched_getscheduler(each) == old and (old == os.SCHED_IDLE or _allow_return(each)):
                 os.sched_setscheduler(each, new, os.sched_param(0))

@@ -23,7 +23,8 @@ class Budget:
         """Account for an interval in which `used_s` CPU seconds were used."""
         change_s = cpus * elapsed_s - used_s
         if not self.is_within:
-            # At its normal weight, a container exceeds its allocation only on spare CPU time.
+            # Charge no excess at the normal weight, where a container can exceed its allocation
+            # only on spare CPU time.
             change_s = max(change_s, 0.0)
         self.credit_s = min(self.credit_s + change_s, cpus * BURST_S)
         self.is_within = self.credit_s > (0.0 if self.is_within else cpus * BURST_S / 2)
@@ -37,7 +38,7 @@ class Pool(NamedTuple):
 
     @property
     def is_scarce(self) -> bool:
-        """Whether a tenant could hold more than is free."""
+        """Whether over half of the pool is used, so that a tenant could hold more than is free."""
         return self.free < self.size / 2
 
 

@@ -53,7 +53,7 @@ class Disk:
         try:
             found = os.statvfs(self._work_dir)
         except OSError:
-            return {}  # `check_writable` reports it
+            return {}  # `check_writable` reports this error.
         free_bytes = found.f_bavail * found.f_frsize
         self._short_of_bytes = _is_below(free_bytes, self._min_bytes, self._short_of_bytes)
         self._short_of_inodes = _is_below(found.f_favail, self._min_inodes, self._short_of_inodes)

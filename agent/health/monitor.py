@@ -135,7 +135,8 @@ class HealthMonitor:
             waiting, self._failed_launches = self._failed_launches, []
             self.check_disk()
             found = [self.problems.get("work_dir"), *await asyncio.gather(*map(self._check, names))]
-            # A launch that filled the disk itself must not go on to fill every other one.
+            # A full disk does not count as a host fault. The launch may have filled the disk
+            # itself, and would then fill the disk of every agent that retried it.
             fault = "" if self.disk.is_short else "; ".join(filter(None, found))
             for done in waiting:
                 done(fault)

@@ -270,7 +270,8 @@ class Processes:
                     _kill_group(group.pid, number)
                     break
         for pid in group.orphans:
-            # In another PID namespace, its children would not be reparented to this process.
+            # Kill the orphan's whole group. In another PID namespace, the orphan's children would
+            # not be reparented to this process.
             if number == signal.SIGKILL and leads_session(pid):
                 _kill_group(pid, number)
             _kill(pid, number)

@@ -21,7 +21,8 @@ from mesos_py.base import syscalls
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a background process keeps writing.
 _LAST_READS: Final = 256
-# Tells the relay that the task is being stopped, so that its other processes outlive the first.
+# Tells the relay that the task is being stopped, so that the task's other processes may outlive its
+# main process.
 LINGER_SIGNAL: Final = signal.SIGRTMAX
 
 

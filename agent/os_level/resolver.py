@@ -27,7 +27,10 @@ _RSLAVE: Final = 0x84000
 
 
 def find(candidates: Iterable[str] = (OVERRIDE, DEFAULT, *_UPSTREAM)) -> tuple[str, bytes] | None:
-    """Return the first file with a reachable name server, and its text without the others."""
+    """Find the first resolv.conf that lists a reachable name server.
+
+    Returns the file's path and its text without the unreachable servers, or None.
+    """
     for path in candidates:
         with contextlib.suppress(OSError), open(path, "rb") as file:
             lines = [line for line in file if not _is_unreachable(_server(line))]
@@ -53,6 +56,7 @@ def mount_for_process() -> None:
         return
     syscalls.unshare(_CLONE_NEWNS)
     syscalls.mount("", "/", "", _RSLAVE)
-    # Cover a symbolic link itself: systemd-resolved replaces the target, which would unmount it.
+    # Mount over a symbolic link itself, not its target. systemd-resolved replaces the target, which
+    # would remove the mount.
     with closing(os.open(DEFAULT, os.O_PATH | os.O_NOFOLLOW)) as fd:
         syscalls.mount(found[0], f"/proc/self/fd/{fd}", "", _BIND)

@@ -94,7 +94,8 @@ class Spawner:
         """Create the spawner. Children get a new session if `sessions`, or else a process group."""
         self._sessions = sessions
         self._root = os.open(work_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        # The default stdin. O_RDWR tells it from the one that a shell opens for `command &`.
+        # The default stdin. O_RDWR distinguishes it from the /dev/null that a shell opens for
+        # `command &`.
         self.null = os.open("/dev/null", os.O_RDWR | os.O_CLOEXEC)
 
     def start(

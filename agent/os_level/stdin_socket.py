@@ -43,7 +43,8 @@ class StdinServer:
         self.fd = -1
         self._received = 0
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        # Each entry of PATH is tried in a new process.
+        # Remove the socket of an earlier attempt, since each entry of PATH is tried in a new
+        # process.
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)  # noqa: PTH108
         with short_address(path) as address:

@@ -56,8 +56,8 @@ class ProcessTable:
         self._children: defaultdict[int, list[Process]] = defaultdict(list)
         for each in self._by_pid.values():
             self._children[each.parent].append(each)
-        # The container id in each environment that was read. Reading one is slow, and every
-        # search asks for those of the other containers' main processes.
+        # A cache of the container id in each process's environment. Reading an environment is slow,
+        # and every search checks the other containers' main processes.
         self._marks: dict[int, str] = {}
 
     def get(self, pid: int, ticks: int) -> Process | None:

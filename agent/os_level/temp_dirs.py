@@ -41,7 +41,8 @@ def _digest(text: str) -> str:
 
 def create(work_dir: str, parts: tuple[str, ...], user: User) -> None:
     """Create a directory that only `user` can enter. Raises OSError."""
-    # Only the agent can write to the parents, so the path has no link of a task's.
+    # Only the agent can write to the parent directories, so a task cannot put a symlink in the
+    # path.
     path = Path(work_dir, *parts)
     path.mkdir(PRIVATE)
     if user.switch is not None:

@@ -48,7 +48,7 @@ class _Round:
 
 
 class Census:
-    """Measurements that continue in the background when the caller's patience has run out."""
+    """Sandbox size measurements, which continue in the background after the caller's timeout."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = work_dir
@@ -78,7 +78,7 @@ class Census:
         """Return the sizes of live containers, and whether every tenant's are known."""
         by_tenant: dict[int, list[Running]] = defaultdict(list)
         for each in containers:
-            with contextlib.suppress(OSError):  # it has no sandbox yet
+            with contextlib.suppress(OSError):  # The container has no sandbox yet.
                 by_tenant[Path(self._work_dir, *each.parts).lstat().st_uid].append(each)
         new, rounds = [], self._rounds  # `expire` may replace the dictionary meanwhile
         for uid, own in by_tenant.items():
@@ -112,7 +112,7 @@ class Census:
             except OSError:
                 each.size = Size(0, 1)
                 continue
-            # Two parent directories and the `latest` link usually go with a sandbox.
+            # Removing a sandbox usually also frees two parent directories and the `latest` link.
             parents = 2 * min(runs.st_blocks * BLOCK, runs.st_blksize)
             each.size = Size(found.bytes + parents, found.inodes + 3)
 
@@ -130,6 +130,7 @@ class Census:
 def expiry_s(began_s: float, slow_s: float) -> float:
     """Return the time until which a measurement that has just finished is reused."""
     now_s = time.monotonic()
-    # A quick measurement is repeated, so that no task is killed for a file it has deleted.
+    # Reuse only slow measurements, because a stale size could get a task killed for a file that it
+    # has deleted.
     is_slow = now_s - began_s > slow_s / 2
     return now_s + (now_s - began_s) * _REUSE_RATIO * is_slow

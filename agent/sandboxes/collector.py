@@ -56,7 +56,7 @@ class Limits:
     headroom: float = 0.1
     interval_s: float = 60.0
     rescan_s: float = RESCAN_S
-    # The fraction of the disk in which each tenant's newest sandboxes are spared.
+    # Each tenant's newest sandboxes are spared up to this fraction of the disk.
     allowance: float = 0.01
     # Whether containers above their allocation are killed when the disk is nearly full.
     evict: bool = False
@@ -112,9 +112,9 @@ class Collector:
         self.patience_s: float | None = None
         self._census = Census(work_dir)
         self._stored = StoredCensus(work_dir)
-        # Keeps the threads of sweeps and of pulls apart.
+        # Serializes sweeps and the removals that image pulls request.
         self._lock = threading.RLock()
-        # Whether the last sweep lacked some sizes.
+        # Whether some measurements were still running at the last sweep.
         self._unfinished = False
         self._cpu_s = 0.0
         # Sandboxes that this sweep failed to remove.
@@ -198,7 +198,8 @@ class Collector:
         self._stuck.clear()
         self.deletions.empty_leftovers()
         self._rescan(now_wall_s)
-        # What is too old for an empty disk goes without being measured.
+        # Sandboxes that exceed the age limit even for an empty disk are removed without being
+        # measured.
         removed = self._remove(self._older(now_wall_s, max_age_s, 0.0), now_wall_s)
         removed += self._remove_aged(now_wall_s, max_age_s)
         if self.urgent:
@@ -218,7 +219,7 @@ class Collector:
             found = {each.parts: each for each in scan(root, now_wall_s)}
         for parts, old in self._known.items():
             if parts in found and found[parts].idle_since_wall_s == old.idle_since_wall_s:
-                found[parts] = old  # keeps its size
+                found[parts] = old  # Keep the measured size.
         self._known, self._scanned_wall_s = found, now_wall_s
 
     def _completed(self) -> list[SandboxInfo]:
@@ -345,10 +346,10 @@ class Collector:
         return Ledger(completed, excess, self._limits.allowance, unknown, kept), running
 
     def _is_freeing_unmeasured(self) -> bool:
-        """Return whether space that no measurement sees is about to be freed.
+        """Return whether unmeasured disk space is about to be freed.
 
         That is the case for the unlinked files of a container that is being killed, and for the
-        TMPDIR and the writable layer of one that has just ended.
+        TMPDIR and the writable layer of a container that has just ended.
         """
         self._evicted = set(filter(self._is_live, self._evicted))
         if self._evicted or None in self.deletions.pending():
@@ -424,7 +425,7 @@ class Collector:
 
     def _skip(self, each: SandboxInfo, reason: str) -> None:
         self._stuck.add(each.container_id)
-        each.size = Size()  # later sweeps must not count on its space
+        each.size = Size()  # Later sweeps must not expect to free this sandbox's space.
         self._failed.inc()
         log.warning("sandbox cannot be removed", container=each.container_id, why=reason)
 

@@ -50,7 +50,7 @@ class Deletions:
             return Trash(root, TRASH)
 
     def empty(self, uid: int, trash: Trash, size: Size | None) -> None:
-        """Delete what `trash` has taken, and close it."""
+        """Delete the contents of `trash` in the tenant's thread, then close `trash`."""
 
         def work() -> list[OSError]:
             with contextlib.closing(trash):

@@ -14,7 +14,7 @@ from agent.sharing.stored import Stored
 class Host:
     """What the collector needs from the rest of the agent. Calls come from any thread."""
 
-    # Returns what the agent lacks to take new tasks.
+    # Returns the bytes and inodes that must be freed before the agent accepts new tasks.
     shortage: Callable[[], Size] = Size
     # Frees up to that many bytes of cached downloads. Called on the event loop.
     shrink_cache: Callable[[int], None] = lambda _: None

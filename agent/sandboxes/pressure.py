@@ -11,8 +11,8 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-# Completed sandboxes above this load go before any task is killed, so that one tenant's array
-# cannot cause the eviction of another tenant's long job.
+# A tenant's completed sandboxes above this fraction of the disk are removed before any task is
+# killed, so that one tenant's job array cannot cause the eviction of another tenant's long job.
 LARGE: Final = 0.1
 # The allowances of all tenants together are at most this many full allowances.
 MAX_ALLOWANCES: Final = 5
@@ -26,7 +26,7 @@ class Holding(NamedTuple):
     size: float
     age_s: float = 0.0
     published: bool = False
-    # Further usage that is within an allocation.
+    # Usage in addition to `size` that a `disk` allocation covers.
     covered: float = 0.0
 
 
@@ -117,7 +117,7 @@ class Ledger:
                 take(each, relief.remove)
             else:
                 modest.append(each)
-        # Nobody pays for a heavier tenant just because that tenant's data cannot be removed.
+        # A tenant must not lose data just because a heavier tenant's data cannot be removed.
         fixed = {x: self._kept[x] + (0 if may_evict else self._excess[x]) for x in self._loads}
         floor = max(fixed.values(), default=0.0)
 
@@ -127,7 +127,7 @@ class Ledger:
         victims = liable(self._evictable()) if may_evict else []
         last_resorts = [] if self._unknown else [liable(modest), liable(self._spared)]
         if sum(each.size for group in (victims, *last_resorts) for each in group) < needed:
-            return relief  # something else fills the disk, so further losses would be in vain
+            return relief  # Other data fills the disk, so more removals would not free enough.
         for group in (victims, *last_resorts):
             for each in self._heaviest_first(group):
                 if needed <= 0:
@@ -136,10 +136,10 @@ class Ledger:
         return relief
 
     def admit(self, uid: int, incoming: float, needed: float) -> list[Holding]:
-        """Choose sandboxes that free `needed` for a tenant's pull, or none if too few may go.
+        """Choose sandboxes that free `needed` for a tenant's pull, or none if that is impossible.
 
-        Only LARGE holdings give way: the tenant's own, and those of tenants whose load is higher
-        than the tenant's will be with `incoming`.
+        A tenant loses sandboxes only while they exceed LARGE. The candidates are the pulling
+        tenant, and the tenants whose load exceeds the pulling tenant's load plus `incoming`.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
@@ -155,7 +155,7 @@ class Ledger:
         return self._loads[uid] - self._excess[uid] - self._kept[uid] > LARGE
 
     def _evictable(self) -> list[Holding]:
-        """Return the containers without which each tenant's excess is a trifle."""
+        """Return the containers to kill so that each tenant's excess usage becomes negligible."""
         excess, found = dict(self._excess), []
         for each in self._running:
             if each.size and excess[each.uid] > max(self._allowance, self._unknown):

@@ -12,7 +12,7 @@ from agent.os_level import sandbox
 from agent.volumes import named, store
 from mesos_py.errors import InvalidValue
 
-# The number of directory levels below each of these that are above any sandbox or volume.
+# For each directory, how many levels of subdirectories lie between it and the sandboxes or volumes.
 _PARENT_LEVELS: Final = {
     ".": 0,
     # AGENT/frameworks/FRAMEWORK/executors/EXECUTOR/runs

@@ -39,7 +39,7 @@ class _Measurement:
 
 
 class StoredCensus:
-    """Measurements that continue in the background when the caller's patience has run out."""
+    """Image and volume measurements, which continue in the background after a timeout."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = Path(work_dir)

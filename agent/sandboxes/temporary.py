@@ -34,7 +34,7 @@ class TempDirs:
         self._warned: set[str] = set()
 
     def create(self, spec: ContainerSpec, user: User) -> dict[str, str]:
-        """Create a container's directory and return its variables, or none to leave it /tmp."""
+        """Create a container's directory and return its TMPDIR variable, or {} if it gets none."""
         if has_image(spec.container) or temp_dirs.VARIABLE in spec.command_environment:
             return {}
         parts = temp_dirs.parts_of(spec.container_id)
@@ -82,7 +82,7 @@ class TempDirs:
         self.close(in_use=True)
         self._root.mkdir(exist_ok=True)
         self._root.chmod(temp_dirs.SEARCHABLE)
-        # Running tasks know the saved path.
+        # Reuse the saved alias if possible, because running tasks have it in their TMPDIR.
         saved = Path(temp_dirs.saved_alias(self._work_dir))
         if saved.parent.parent == self._alias_parent and saved.name == _LINK:
             with contextlib.suppress(OSError):

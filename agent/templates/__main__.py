@@ -63,7 +63,8 @@ def main() -> None:
         request, began_s = json.loads(line), time.process_time()
         # SIGXCPU ends a loop in C code, which a Python signal handler cannot interrupt.
         resource.setrlimit(resource.RLIMIT_CPU, (int(began_s) + MAX_CPU_S + 3, hard_s))
-        # The timer repeats for the next template, and because some filters swallow errors.
+        # The timer keeps firing, to stop the remaining templates too and because some Jinja filters
+        # swallow errors.
         signal.setitimer(signal.ITIMER_PROF, MAX_CPU_S, MAX_CPU_S / 4)
         results = render_all(request)
         signal.setitimer(signal.ITIMER_PROF, 0)

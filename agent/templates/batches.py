@@ -16,7 +16,7 @@ from agent.sharing.threads import TenantThreads
 T = TypeVar("T")
 _Item: TypeAlias = tuple[Callable[[], Any], "asyncio.Future[Any]"]
 
-# A batch starts once no work has arrived for this long, or after this many such pauses.
+# A batch starts once no work has arrived for _PAUSE_S, or after _MAX_PAUSES such pauses.
 _PAUSE_S: Final = 0.02
 _MAX_PAUSES: Final = 25
 

@@ -69,8 +69,12 @@ def _open(path: Path) -> int:
 
 
 def _take_lease(fd: int) -> None:
-    """Wait briefly until no program has the file open. One that keeps it open is not protected."""
-    # The holder of a lease hears of a waiting reader by a signal. SIGIO would end the agent.
+    """Try to take a write lease, waiting briefly for other programs to close the file.
+
+    If a program keeps the file open, the write goes ahead without a lease.
+    """
+    # The kernel signals the lease holder when a reader waits. Use SIGURG, because the default SIGIO
+    # would kill the agent.
     fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
     for _ in range(_LEASE_TRIES):
         try:

@@ -33,7 +33,7 @@ _RECORD: Final = SecretFile("templates", 0, "", b"")
 
 
 class Outputs:
-    """What one container has got from its templates. Methods block, and raise OSError.
+    """The rendered files and variables of one container. Methods block, and raise OSError.
 
     Attributes:
         owed: The positions of the templates whose signal is still to be sent.

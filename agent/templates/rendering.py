@@ -85,7 +85,7 @@ def _render(template: Template, values: Mapping[str, object], room: int) -> byte
             if len(output) > room:
                 raise TemplateRuntimeError(f"the output exceeds {format_size(MAX_OUTPUT_BYTES)}")
     except Exception as error:
-        # An error from this loop, such as the time limit, gets a line by passing through Jinja.
+        # Rethrow the error inside Jinja's generator, so that it gets a template line number.
         pieces.throw(error)
     return output
 

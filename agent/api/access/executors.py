@@ -80,9 +80,10 @@ class ExecutorAuth:
         return self._required
 
     def precheck(self, token: str, peer: str, uid: int | None = None) -> bool:
-        """Raise Unauthenticated if no call can succeed, before its body is read.
+        """Raise Unauthenticated, before the request body is read, if no call could succeed.
 
-        Returns False if the peer has shown nothing, but may be an executor that needs no token.
+        Returns False if the peer has no valid credentials but may be an executor that needs no
+        token.
         """
         if not self._required or uid is not None or self.bearer(token) is not None:
             return True

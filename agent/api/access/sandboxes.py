@@ -43,7 +43,7 @@ class SandboxDenied(Exception):
     def __init__(self, user: str) -> None:
         super().__init__(user)
         self.user = user
-        # The error for a sandbox that does not exist, if the whole sandbox is denied.
+        # Set if the whole sandbox is denied: the error that a missing sandbox would give.
         self.unknown: NotFound | None = None
 
 
@@ -67,7 +67,7 @@ def may_read(caller: Caller, only_users: Collection[str] = ()) -> MayRead:
 def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
     """Convert SandboxDenied to Forbidden, or to NotFound if the caller may not view the tasks.
 
-    `rule` is the reason if the ACLs are not.
+    `rule` is reported as the reason if the ACLs themselves allow the access.
     """
     try:
         yield
@@ -76,7 +76,8 @@ def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
         allowed, acl = caller.policy.authorizer.decide(
             caller.principal, Action.ACCESS_SANDBOXES, denied.user
         )
-        # The master's caller is unrestricted, but the client behind it is not.
+        # If the ACLs allow the caller, it may be the master relaying for a restricted client, so do
+        # not name the user.
         error = caller.denied(
             Action.ACCESS_SANDBOXES,
             denied.user,

@@ -30,7 +30,8 @@ from mesos_py.v1 import executor_pb2
 log = logs.get("agent.executors")
 
 PATH: Final = "/api/v1/executor"
-# For executors that predate the key. Their SUBSCRIBE repeats all unacknowledged tasks.
+# The body limit for executors that predate the executor key and so need no token. Their SUBSCRIBE
+# repeats all unacknowledged tasks.
 _UNPROVEN_BODY_BYTES: Final = 1024 * 1024
 
 Call = executor_pb2.Call

@@ -259,7 +259,8 @@ class SandboxFiles:
         try:
             run, directory = self._open_sandbox(location)
         except _Gone:
-            # The record has no user, and anyone can guess the path of the latest run.
+            # Hide the removal from a restricted caller: the record of a removed sandbox has no user
+            # to check, and anyone can guess the path of the latest run.
             if allowed is not None and location.run == LATEST:
                 raise _unknown(location) from None
             raise

@@ -69,7 +69,7 @@ class DockerFreezer:
             if found is not None and found.is_paused:
                 raise
             # When runc gives up on a v2 freeze, it leaves the request in place. The cgroup then
-            # freezes later, while dockerd takes the container for running.
+            # freezes later, while dockerd still reports the container as running.
             if found is not None and found.pid and self._container.pause_failed:
                 cgroup = await asyncio.to_thread(find_freezer, found.pid, docker_id)
                 if cgroup is not None:

@@ -105,7 +105,8 @@ class DockerLauncher:
         # Container id -> Docker id ("" if already removed) of exited containers. They stay in
         # dockerd until their exit status is checkpointed.
         self._exited: dict[str, str] = {}
-        # Checkpointed containers that `recover` has yet to take up, and their last signals.
+        # Checkpointed containers that `recover` has not adopted yet, with the last signal requested
+        # for each.
         self._expected: dict[str, Signal | None] = {}
         self._expected_stops: dict[str, str] = {}
         # Set once the event stream has connected for the first time.
@@ -386,7 +387,8 @@ class DockerLauncher:
             return
         if state is None or state.is_new:
             await self._remove(container)
-            # Logs are created after fetching. From then on, it may have run and been removed.
+            # The logs are created after fetching. If they exist, the container may already have run
+            # and been removed.
             stdout = Path(self._work_dir, *saved.sandbox, STDOUT)
             logs_exist = await asyncio.to_thread(os.path.lexists, stdout)
             self._failed(container, NOT_CREATED if logs_exist else RESTARTED)

@@ -81,7 +81,7 @@ class Dockerd:
     cgroup_driver: str = "cgroupfs"
     # Whether docker-init is available to signal the task's process group and reap orphans.
     has_init: bool = True
-    # Where it reads CDI files, with links resolved. Empty if CDI is unsupported or disabled.
+    # Where dockerd reads CDI files, with links resolved. Empty if CDI is unsupported or disabled.
     cdi_spec_dirs: tuple[str, ...] = ()
 
 

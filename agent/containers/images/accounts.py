@@ -45,7 +45,7 @@ def _make_home(files: ImageFiles, accounts: Accounts, user: Identity, wanted: st
         if f"{home}/".startswith(_KERNEL_MOUNTS):
             continue
         with contextlib.suppress(OSError):
-            # System accounts have homes such as /bin, which must stay root's.
+            # System accounts have homes such as /bin, which must stay owned by root.
             if not files.is_writable(home, user) and (given == wanted or home.startswith("/home/")):
                 files.make_directory(home, user)
                 files.give_directories(home, user, _MAX_HOME_DIRECTORIES)
@@ -55,7 +55,7 @@ def _make_home(files: ImageFiles, accounts: Accounts, user: Identity, wanted: st
 
 
 def make_directories(files: ImageFiles, user: Identity, paths: Iterable[str]) -> None:
-    """Create missing directories that runc would otherwise create as root's. Blocks."""
+    """Create missing directories that runc would otherwise create as root. Blocks."""
     for path in paths:
         if not PurePosixPath(path).is_relative_to(SANDBOX):
             with contextlib.suppress(OSError):  # runc reports the error

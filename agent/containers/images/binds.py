@@ -47,7 +47,7 @@ class Binds:
     work_dir: str
     host_paths: Sequence[Path]
     private_volumes: bool
-    # Whether the secret files exist, because another container of the task mounts them too.
+    # Whether the secret files were already written for another container of the task.
     has_secrets: bool = False
 
     def prepare(
@@ -68,7 +68,7 @@ class Binds:
             bind = self._source(volume.source, spec.container_id, user, owned)
             bind = replace(bind, read_only=bind.read_only or volume.read_only)
             _add(found, f"{volume.where}.container_path", volume.target, bind)
-        # runc would create these directories too, but as root's.
+        # Create these directories for the user, because runc would create them as root.
         for path in (
             *map(Path, map(normalize_path, directories)),
             *(Path(target).parent for target in found),
@@ -101,7 +101,8 @@ class Binds:
         path = Path(
             create_named_volume(source, self.work_dir, (user.uid, user.gid), private=private)
         )
-        # The mode alone is not enough: runc creates mount points and enters directories as root.
+        # Check the owner explicitly. The directory's mode does not stop runc, which creates mount
+        # points and enters directories as root.
         if private and user.uid not in (0, path.stat().st_uid):
             field = f"{source.where}.source.docker_volume.name"
             raise InvalidValue(field, source.name, "belongs to another user")

@@ -23,7 +23,7 @@ from mesos_py.errors import InvalidValue
 
 CGROUPS: Final = Path("/sys/fs/cgroup")
 _CLONE_NEWNS: Final = 0x20000
-# The first two have the same values for mount_setattr(2).
+# Flags for mount(2). _READ_ONLY and NODEV have the same values in mount_setattr(2).
 _READ_ONLY: Final = 0x1
 NODEV: Final = 0x4
 _RBIND: Final = 0x5000
@@ -33,8 +33,8 @@ _RSLAVE: Final = 0x84000
 async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
     """Run `work` in a new mount namespace, and return a file that keeps the namespace alive.
 
-    It gets a thread of its own, which cannot return to the agent's namespace. A hung file server
-    therefore delays no other launch.
+    `work` gets a thread of its own, which cannot return to the agent's namespace. A hung file
+    server therefore delays no other launch.
     """
     done: Future[io.FileIO] = Future()
 
@@ -44,7 +44,8 @@ async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
         try:
             syscalls.unshare(_CLONE_NEWNS)
             syscalls.mount("", "/", "", _RSLAVE)
-            # The isolators own the cgroups. If runc cannot create any, it stays in the task's.
+            # Make the cgroup mounts read-only, so that runc cannot create cgroups and stays in the
+            # cgroups that the isolators made.
             syscalls.restrict_mounts(str(CGROUPS), _READ_ONLY)
             work()
             done.set_result(io.FileIO("/proc/thread-self/ns/mnt"))
@@ -56,10 +57,10 @@ async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
 
 
 def mount_binds(bundle: Path, binds: Mapping[str, Bind]) -> list[tuple[str, str]]:
-    """Mount each source inside the bundle, and return (that place, target) for runc.
+    """Mount each source inside the bundle, and return (mount point, target) pairs for runc.
 
-    Unlike the source's path, no task can redirect that place before runc uses it. Call this only
-    through `in_new_namespace`.
+    A task could redirect the source's path before runc uses it, but not the mount point. Call this
+    only through `in_new_namespace`.
     """
     found = []
     for number, (target, bind) in enumerate(binds.items()):

@@ -117,7 +117,8 @@ def exec_process(main: Json, command: NestedSpec, user: Identity | None, directo
         inherited.pop("HOME", None)
         inherited |= {"USER": user.name, "LOGNAME": user.name}
     arguments = [command.executable, *command.argv[1:]]
-    # A nested container takes signals, so its shell must stay free to exec the program.
+    # Add no exit trap for a nested container: its shell must be able to exec the program, so that
+    # signals reach the program.
     if arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
         arguments[-1] = _EXIT_TRAP + arguments[-1]
     return {

@@ -64,9 +64,11 @@ class _Container:
     bundles: dict[str, Bundle] = field(default_factory=dict)
     preparing: asyncio.Task[Prepared] | None = None
     pulled: bool = False
-    # These hold each bundle's mounts until runc or the supervisor has taken over.
+    # Open mount namespaces, which keep each bundle's mounts alive until runc or the supervisor
+    # takes over.
     namespaces: dict[str, io.FileIO] = field(default_factory=dict)
-    # Reports the start. Set while runc is running but the container is not.
+    # The callback that reports the container's start. Set while runc is running but the container
+    # is not.
     on_started: Callable[[], None] | None = None
 
     @property
@@ -251,7 +253,7 @@ class ImageRuntime:
             "PATH": DEFAULT_PATH,
             CONTAINER_ID: given["id"],
             "MESOS_DIRECTORY": "/".join((self._work_dir, *given["sandbox"])),
-            # Its threads count against the task's limit of processes.
+            # Limit runc's threads, which count against the task's process limit.
             "GOMAXPROCS": "2",
             # Otherwise runc forwards the Go scheduler's SIGURG to the task.
             "GODEBUG": "asyncpreemptoff=1",
@@ -323,7 +325,7 @@ class ImageRuntime:
 
 
 def _specs_in_images(spec: ContainerSpec) -> dict[str, ContainerSpec]:
-    """Return what needs a bundle, by name. The main command comes first."""
+    """Return the specs of the programs that run in images, by name, the main command first."""
     specs = {MAIN: spec} | {e.name: sidecars.spec_of(spec, e) for e in sidecars.processes_in(spec)}
     if len(specs) == 1:
         return specs

@@ -61,7 +61,8 @@ def load(given: str) -> Json | None:
         profile = convert(document, host.machine, host.release)
     except InvalidValue as error:
         raise InvalidValue(_FLAG, str(path), error.message) from None
-    # From version 1.2, runc opts out of this mitigation. Earlier versions refuse the option.
+    # The kernel may enable a slow Spectre mitigation for processes under seccomp. runc 1.2 and
+    # later opt out of it, but earlier versions reject the option.
     with contextlib.suppress(OSError):
         if "seccomp" in _STORE_BYPASS.read_text():
             log.warning(

@@ -32,7 +32,7 @@ def nodes_of(target: str, bind: Bind, denied: Collection[DeviceNumber]) -> list[
     if not nodes:
         return []
     if bind.base.is_char_device():
-        # The operator listed this very node, so it belongs to the container's user.
+        # The operator listed this device node itself, so give it to the container's user.
         nodes = [replace(nodes[0], uid=None, gid=None)]
     elif (listed := bind.base.stat()).st_uid or listed.st_mode & stat.S_IWOTH:
         reason = "shares no devices unless root owns the directory and others cannot write to it"

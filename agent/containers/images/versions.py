@@ -24,7 +24,8 @@ async def acquire_image(
     acquire = partial(store.acquire, container_id, credentials=credentials, requester=requester)
     cached = source.cached or not source.HasField("cached")
     if cached and store.pull_policy != "always" and info.image_digest:
-        # The store may know the image only by its tag, and the registry may be down.
+        # Try the stored tag first: the store may not know the image by its digest, and the registry
+        # may be down.
         with contextlib.suppress(Refused):
             image = await acquire(name, cached=True, may_pull=False)
             if image.source_digest == info.image_digest:

@@ -30,7 +30,8 @@ from mesos_py.telemetry.metrics import Metrics
 log = logs.get("agent.pauses")
 
 THAW_RETRY_S: Final = 1.0
-# The number of a thaw that the core has not asked for. It ignores the result.
+# The effect number for a thaw that the core did not request. The core ignores the result of such a
+# thaw.
 _UNASKED: Final = -1
 # How many signals are kept for a paused container.
 _MAX_OWED: Final = 64
@@ -83,7 +84,10 @@ class Pauser:
         self._started.set()
 
     async def close(self) -> None:
-        """Stop working. The warden thaws whatever is frozen, when it kills it or its lease ends."""
+        """Cancel the freezes and thaws in progress.
+
+        The warden thaws a frozen container when the lease ends, or in order to kill the container.
+        """
         self._started.clear()
         workers = [each.worker for each in self._containers.values() if each.worker is not None]
         for worker in workers:

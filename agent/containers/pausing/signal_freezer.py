@@ -107,7 +107,8 @@ class SignalFreezer:
         self._known.update((each.pid, each.ticks) for each in processes)
         poll_s, until_s = _FIRST_POLL_S, math.inf
         while is_wanted():
-            # Only a look that began after the timeout proves that a process is late.
+            # Read the clock first, because only a check that began after the timeout proves that a
+            # process is late.
             is_late = time.monotonic() >= until_s
             if not (processes := await asyncio.to_thread(_signal_running, processes)):
                 return

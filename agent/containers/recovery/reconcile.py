@@ -25,7 +25,8 @@ log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
 EXIT_UNOBSERVED: Final = "the warden exited before the container did"
-# Starts that failed because the agent exited. It holds an image's mount namespace until the start.
+# The errors of starts that failed because the agent exited. The namespace error is included because
+# the agent holds an image's mount namespace until the start.
 _INTERRUPTED: Final = (AGENT_EXITED, "cannot enter the namespace /proc/")
 
 

@@ -24,7 +24,7 @@ def targets_in(report: Report) -> dict[str, Target]:
 
 
 def exit_in(report: Report, container_id: str, images: ImageRuntime | None) -> Exit | None:
-    """Return the task's outcome, or None if the supervisor died before it knew that."""
+    """Return the task's outcome, or None if the supervisor died before reporting one."""
     if "status" not in report:
         return None
     if (failure := report.get("failure", "")) and images and "name" in report:

@@ -35,7 +35,7 @@ _REPORT_RETRY_S: Final = 1.0
 _MAX_SLEEP_S: Final = 3600.0
 # The wait status of timeout(1).
 _TIMED_OUT: Final = 124 << 8
-# The wait status after SIGKILL, and the one with which a shell or runc passes that on.
+# The wait statuses that mean SIGKILL: directly, or as the exit code of a shell or runc.
 _KILLED: Final = (signal.SIGKILL, (128 + signal.SIGKILL) << 8)
 
 
@@ -59,7 +59,7 @@ def count_oom_kills(cgroups: list[str]) -> int:
 class _Sidecar:
     def __init__(self, child: Child, oom_kills: int) -> None:
         self.child = child
-        # The task's count before this run of the sidecar began.
+        # The task's number of OOM kills before this run of the sidecar began.
         self.oom_kills = oom_kills
         self.exit_count, self.last_exit = 0, ""
         self.backoff_s, self.restart_s = 0.0, math.inf
@@ -74,7 +74,7 @@ class Supervisor:
         self._sidecars: list[_Sidecar] = []
         self._main: Child | None = None
         self._is_stopping = False
-        # The main command's signal in a requested stop, or 0 for that of the plan.
+        # The signal for the main command in a requested stop, or 0 to use the plan's signal.
         self._stop_signal = 0
         self._report: Report = {"format": protocol.FORMAT}
         self._saved: Report = {}
@@ -241,7 +241,8 @@ def main() -> None:
     os.unlink(f"{directory}/{protocol.PLAN}")
     become_subreaper()
     for fd in range(3):
-        # Only the owner of a relay's pipe can open it again as /dev/stdout.
+        # Give the relay's pipes to the task's user, because only a pipe's owner can reopen it as
+        # /dev/stdout.
         if stat.S_ISFIFO(os.fstat(fd).st_mode):
             os.fchown(fd, *plan["main"]["request"]["owner"])
     code = os.waitstatus_to_exitcode(Supervisor(work_dir, directory, plan).run())

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from agent.os_level import stopping
 
-# The delay between attempts to thaw, and how long after the lease's end they are given up.
+# The delay between attempts to thaw, and how long to keep trying after the lease has ended.
 _RETRY_S: Final = 0.25
 _GIVE_UP_S: Final = 3600.0
 # Thawed, removed, or not running.
@@ -70,7 +70,7 @@ class Leases:
                 lease.due_s = 0.0
 
     def on_agent_lost(self) -> None:
-        """Repeat the thaws that the agent has not confirmed. A slow freeze may have undone one."""
+        """Repeat the thaws that the agent has not confirmed, in case a slow freeze undid them."""
         for lease in self._leases.values():
             lease.due_s = lease.due_s or 0.0
 

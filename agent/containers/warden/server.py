@@ -93,7 +93,8 @@ class Warden:
         self._probes = Probes(self._spawner, self._selector)
         self._leases = Leases()
         self._stops = OrderedStops()
-        # Exits to report once a stop has ended the processes that only it knows of.
+        # Exit statuses that are held back until the ordered stop has ended the container's
+        # remaining processes, which only the stop tracks.
         self._outlived: dict[str, int | None] = {}
         self._done = False
 

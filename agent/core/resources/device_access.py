@@ -38,7 +38,7 @@ def _gpu_variables(
     is_image = has_image(container)
     confined = not container.docker.privileged if is_image else pool.enforced and has_cdi
     return {
-        # CUDA numbers only the devices that it can open.
+        # CUDA numbers only the GPUs that it can open, so a confined container's GPUs start at 0.
         "CUDA_VISIBLE_DEVICES": ",".join(map(str, range(len(gpus)))) if confined else on_host,
         # NVIDIA's container runtime adds the devices named here, unless it reads "void".
         "NVIDIA_VISIBLE_DEVICES": "void" if (is_image and has_cdi) or not gpus else on_host,

@@ -97,7 +97,8 @@ def _hold(s: AgentState, executor: Executor, resource: str, names: Sequence[str]
 def adopt(s: AgentState) -> None:
     """Set devices aside for containers that an agent started without assigning them.
 
-    Which ones they use is unknown. The first are the most likely.
+    The devices that these containers use are unknown, so the first free devices are taken as the
+    best guess.
     """
     pool = s.devices
     for resource in pool.counts:
@@ -169,7 +170,8 @@ def report(s: AgentState) -> list[pb.AgentDevice]:
         kept = {
             container_id: _surplus(resource, each)
             for container_id, each in s.devices.holders.items()
-            # A default executor exits promptly after its last task, so launches wait for it.
+            # Do not withhold an idle default executor's devices. It exits promptly after its last
+            # task, so launches can wait for the devices.
             if each.custom and (each.tasks or each.forced or not each.default)
         }
         for device, holder in s.devices.slots(resource):

@@ -107,14 +107,14 @@ class AgentState:
         self.registered = False
         # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
-        # The agent's cluster, and how far its registry had got.
+        # The agent's cluster ID, and the latest registry mark that the agent has seen.
         self.position = Position()
         # During shutdown, the effect to emit after the last exit, and whether it was emitted.
         self.stop: Stop | MasterShutdown | None = None
         self.stopped = False
         # None unless the agent is draining.
         self.drain: pb.DrainConfig | None = None
-        # Why the agent returns new tasks, or "" if it is healthy.
+        # Why the agent rejects new tasks, or "" if the agent is healthy.
         self.unhealthy = ""
         # Whether the agent id was last registered from another origin.
         self.moved = False

@@ -91,7 +91,8 @@ class Check:
     # Sequence number of the current or last probe.
     number: int = 0
     in_flight: bool = False
-    # When the next failure in the grace period may be reported, and the pause before that time.
+    # The earliest time for reporting another failure in the grace period, and the current interval
+    # between such reports.
     next_notice_s: float = -math.inf
     notice_pause_s: float = 0.0
 

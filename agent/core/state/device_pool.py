@@ -72,7 +72,8 @@ class DevicePool:
         # By container id. `waiting` has the launches whose devices are not free yet.
         self.holders: dict[str, Executor] = {}
         self.waiting: dict[str, ContainerSpec] = {}
-        # What the master knows, or None if it takes no updates.
+        # The devices last reported to the master, or None if the master does not accept device
+        # updates.
         self.reported: list[pb.AgentDevice] | None = None
         self._numbered = {
             name: [Device(name, f"{name}={index}", (str(index),)) for index in range(count)]

@@ -128,8 +128,8 @@ class KillContainer:
 
     container_id: str
     signal: Signal
-    # If set, TERM stands for an ordered stop with the signal of this name, which goes to the
-    # program before its children. "" is the image's STOPSIGNAL, or else SIGTERM.
+    # If set, TERM means an ordered stop that sends this signal to the program before its children.
+    # "" selects the image's STOPSIGNAL, or else SIGTERM.
     stop_signal: str | None = None
 
 

@@ -9,7 +9,7 @@ K = TypeVar("K")
 
 
 class FairOrder(Generic[K]):
-    """Keys that leave oldest first, from the user whose keys weigh most."""
+    """An eviction order that picks the oldest key of the user with the highest total weight."""
 
     def __init__(self) -> None:
         self._users: dict[K, str] = {}

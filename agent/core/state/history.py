@@ -91,7 +91,7 @@ class CompletedExecutors:
         return None if found is None else found[0]
 
     def add(self, executor: Executor) -> None:
-        """Add or refresh an executor. If the list is full, evict from the user who has most."""
+        """Add or refresh an executor. When full, evict from the user with the most tasks."""
         _, counted = self._executors.pop(executor.container_id, (executor, 0))
         tasks = len(executor.completed)
         self._executors[executor.container_id] = (executor, tasks)

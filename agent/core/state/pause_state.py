@@ -17,16 +17,18 @@ class Pause:
     # When the current pause began, or None if the task is not paused, and when its lease ends.
     since_s: float | None = None
     until_s: float = 0.0
-    # While paused: for whom. Otherwise, why the last attempt failed, if it did.
+    # While paused, the reason for the pause. Otherwise, the error of the last attempt, if it
+    # failed.
     message: str = ""
 
     # The remaining fields are not checkpointed.
 
-    # The time for which `to_proto` gives the figures. It advances every second while paused.
+    # The time at which `to_proto` computes durations. It advances every second while the task is
+    # paused.
     as_of_s: float = 0.0
     # Identifies the latest PauseContainer or ResumeContainer effect.
     number: int = 0
-    # That of the latest PAUSE_TASK on the current stream.
+    # The sequence number of the latest PAUSE_TASK on the current stream.
     sequence: int = 0
     # Whether the state changed after REGISTER was built, but before the master's reply.
     unreported: bool = False
@@ -34,11 +36,12 @@ class Pause:
     alone_since_s: float | None = None
     # What was left of the time limit when the current pause began.
     limit_left_s: float | None = None
-    # When the checks stopped, and the time that each had left until its next probe. They stay
-    # stopped until the processes run again, which is a little after the end of the pause.
+    # When the checks stopped, and the time that each check had left until its next probe. The
+    # checks stay stopped until the processes run again, which is a little after the end of the
+    # pause.
     checks_stopped_s: float | None = None
     probes_due_in_s: dict[str, float] = field(default_factory=dict)
-    # When the task was told to terminate, if it could not handle SIGTERM then.
+    # When the task was told to terminate, if it was still frozen and could not handle SIGTERM.
     killed_s: float | None = None
 
     @property

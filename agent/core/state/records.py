@@ -165,7 +165,7 @@ class Task:
     key: TaskKey
     info: pb.TaskInfo
     executor: Executor
-    # The wall time is the master's, and identifies the launch in its history.
+    # The wall time comes from the master, and identifies the launch in the master's history.
     launched: Now
     state: State = pb.TASK_STAGING
     # Fixed at launch, because the framework can change its roles.
@@ -178,7 +178,8 @@ class Task:
     # Policy of the last KILL, which is resent if the executor reconnects. For a command task, it is
     # set only by a kill that chooses the signal.
     kill: pb.KillPolicy | None = None
-    # Command tasks: the run time at which their timer is due, and whether they have had notice.
+    # Command tasks: the run time at which the next time limit is due, and whether the notice signal
+    # was sent.
     next_limit_s: float = 0.0
     was_notified: bool = False
     # Custom executors: set if the agent itself is killing the task.
@@ -268,11 +269,11 @@ class Executor:
     start_ticks: int = 0
     # IP addresses, if the container has its own network.
     addresses: tuple[str, ...] = ()
-    # What its launch was last waiting for.
+    # The latest reason why the container's launch is waiting.
     wait_reason: str = ""
-    # How its sidecars last exited.
+    # A description of the sidecars' latest exits.
     sidecar_exits: str = ""
-    # The registry's digest of its image, if known.
+    # The registry's digest of the container's image, if known.
     image_digest: str = ""
     # Custom executors: whether it is connected now, and whether it has ever subscribed.
     connected: bool = False
@@ -298,16 +299,16 @@ class Executor:
     # Custom executors: the launch time and role of the first task, if known.
     launched: Now | None = None
     role: str = ""
-    # Whether the host has rebooted since, which makes the end time an estimate.
+    # Whether the host has rebooted since the launch, which makes the end time an estimate.
     predates_boot: bool = False
-    # Whether its end is known on the monotonic clock of the boot that launched it.
+    # Whether the container's end time is known on the same monotonic clock as its launch time.
     has_monotonic_end: bool = True
     # None until the first sample. It is not checkpointed.
     usage: UsageSeries | None = None
-    # The names of its devices by resource, and the variables that it got for them.
+    # The assigned device names by resource, and the environment variables for those devices.
     devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
     device_env: dict[str, str] = field(default_factory=dict)
-    # The variables from its templates. They are stored with the rendered files.
+    # The environment variables rendered from templates. They are stored with the rendered files.
     rendered_env: dict[str, str] = field(default_factory=dict, repr=False)
 
     def fill(
@@ -322,7 +323,8 @@ class Executor:
         if self.pid is not None:
             status.executor_pid = self.pid
         status.ClearField("devices")
-        # Without variables, the devices were only set aside for it during recovery.
+        # Without `device_env`, the devices are only a guess made during recovery, so do not report
+        # them.
         if self.device_env:
             status.devices.extend(name for names in self.devices.values() for name in names)
         if self.image_digest:
@@ -400,7 +402,10 @@ class SandboxLocation(NamedTuple):
 
 
 class History:
-    """Sandbox locations of completed tasks. The user who has most loses the oldest one first."""
+    """The sandbox locations of completed tasks.
+
+    When the history is full, the user with the most entries loses the oldest entry.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit

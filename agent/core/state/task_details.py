@@ -33,7 +33,7 @@ def _fill_command(shown: TaskDetails.Command, info: pb.TaskInfo | pb.ExecutorInf
     shown.shell = command.shell or not command.HasField("shell")
     text = command.value if shown.shell else _SEPARATOR.join([command.value, *command.arguments])
     secrets, cut = _secrets(info), MAX_COMMAND_CHARS
-    # Cutting first bounds the work, but must not leave the beginning of a secret.
+    # Truncate before masking to bound the work, but never in the middle of a secret.
     for secret in secrets:
         if (at := text.find(secret, max(0, cut - len(secret) + 1), cut + len(secret) - 1)) >= 0:
             cut = at

@@ -32,7 +32,10 @@ def started(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def main_ended(s: AgentState, task: Task, now: Now) -> None:
-    """End the checks, and take a service out of use, while the task's sidecars still stop."""
+    """Stop the checks when the main command exits, and report a service as TASK_KILLING.
+
+    The task itself ends only after its sidecars have stopped.
+    """
     s.stop_checks(task)
     if task.state == pb.TASK_RUNNING and unit_labels(task.info.labels).service:
         _report_killing(s, task, now)
@@ -130,7 +133,8 @@ def _kill_overdue(s: AgentState, task: Task, now: Now) -> None:
     executor = task.executor
     if not executor.killed:
         executor.cause = executor.cause or completion_deadline.cause(task.info)
-    # As in Mesos, an earlier kill keeps its grace period, unless the limit has room for one.
+    # As in Mesos, an earlier kill keeps its grace period. The exception is a task with
+    # `stop.after`, whose time limit already includes a grace period.
     if not executor.killed or task.info.kill_policy.stop.HasField("after"):
         s.terminate(executor, 0.0, now)
 
@@ -151,7 +155,7 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
             text = "Killed before it was started"
             s.report(task, pb.TASK_KILLED, now, source=AGENT, reason=reason, message=text)
         elif executor.cause is not None and executor.cause.limitation is not None:
-            s.report_cause(task, executor.cause, now)  # its download filled the disk
+            s.report_cause(task, executor.cause, now)  # The task's download filled the disk.
         else:
             reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
             s.report(task, pb.TASK_FAILED, now, source=AGENT, reason=reason, message=message)

@@ -128,7 +128,10 @@ def _send_launch(s: AgentState, executor: Executor, batch: list[Task]) -> None:
 
 
 def take_back(s: AgentState, key: ExecutorKey, task_id: str) -> Task | None:
-    """Release the resources of a task that was not sent after all. Return it if it is active."""
+    """Release the resources of a task that never reached its executor.
+
+    Returns the task, or None if the task is no longer active.
+    """
     executor = s.executors.get(key)
     task = executor.tasks.get(task_id) if executor is not None else None
     if executor is None or task is None:

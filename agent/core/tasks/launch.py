@@ -185,7 +185,8 @@ def _running(s: AgentState, framework: Framework, info: pb.ExecutorInfo) -> Exec
         )
     if not same_executor(executor.info, info):
         raise InvalidValue("executor", key[1], "differs from the executor that runs under this id")
-    # The master authorized the framework's present user, but the tasks would get the executor's.
+    # The master authorized the framework's current user, but the tasks would run as the executor's
+    # user.
     if not info.command.user and executor.framework.info.user != framework.info.user:
         reason = f"was started for a user other than {framework.info.user!r}; use a new executor"
         raise InvalidValue("executor", key[1], reason)

@@ -16,7 +16,7 @@ from mesos_py.base.clock import Now
 from mesos_py.errors import shortened
 from mesos_py.v1 import types_pb2 as pb
 
-# A shorter wait costs no update.
+# A launch that waits for less than this sends no extra status update.
 FIRST_REPORT_S: Final = 2.0
 REPORT_INTERVAL_S: Final = 5.0
 MAX_REASON_CHARS: Final = 500

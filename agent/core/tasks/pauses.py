@@ -167,7 +167,7 @@ def _has_room(s: AgentState, paused: Task) -> bool:
 
 
 def _fit(s: AgentState, counts: Callable[[Task], bool]) -> bool:
-    """Return whether the agent has enough CPUs for its executors and the tasks that count."""
+    """Return whether the agent has enough CPUs for its executors and the tasks `counts` selects."""
     holders: list[pb.TaskInfo | pb.ExecutorInfo] = []
     for executor in s.containers.values():
         holders += [executor.info] if executor.info is not None else []
@@ -222,9 +222,10 @@ def _send(
 
 
 def recover(s: AgentState, task: Task, now: Now) -> None:
-    """Continue a restored pause, or thaw the task. Its other timers must already be set.
+    """Freeze a recovered task again if its pause continues, and otherwise thaw it.
 
-    Both are repeated in any case, because the previous run may have died halfway through either.
+    The freeze or thaw is always repeated, because the previous agent run may have died halfway
+    through it. The task's other timers must already be set.
     """
     pause = task.pause
     if pause is None or task.executor.custom or task.executor.pid is None:

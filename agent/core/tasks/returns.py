@@ -1,4 +1,4 @@
-"""Return launches that the agent did not start, to be placed again."""
+"""Hand tasks that the agent did not start back to their schedulers, to be placed again."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ RESTARTED: Final = "the agent restarted before the container was started"
 
 
 def return_container(s: AgentState, container_id: str, why: str, now: Now) -> None:
-    """Return the tasks of a container that a fault of this host kept from starting."""
+    """Hand back the tasks of a container that could not start because of a host fault."""
     return_unstarted(s, container_id, _describe_fault(why), now)
 
 
@@ -24,7 +24,7 @@ def _describe_fault(why: str) -> str:
 
 
 def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> None:
-    """Return the tasks of a container whose process never started."""
+    """Hand back the tasks of a container whose process never started."""
     executor = s.containers.get(container_id)
     if executor is not None and not executor.killed:
         for task in list(executor.tasks.values()):
@@ -33,7 +33,7 @@ def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> No
 
 
 def withdraw(s: AgentState, effect: Effect, why: str, now: Now) -> bool:
-    """Return the tasks of an effect that will not run. Return False if it launches nothing."""
+    """Hand back the tasks of an effect that will not run. Return whether it was a launch."""
     if isinstance(effect, LaunchContainer):
         return_container(s, effect.spec.container_id, why, now)
         return True

@@ -49,7 +49,8 @@ def watch(s: AgentState, task: Task, ran_s: float, now: Now) -> None:
 def reached(task: Task) -> Limit | None:
     """Return the limit for which the timer has fired, or None if that no longer applies.
 
-    If several have passed while the agent was down, the task still gets its stop signal and grace.
+    If several limits have passed while the agent was down, the task still gets its stop signal and
+    grace period.
     """
     passed = [kind for at_s, kind in _remaining(task) if at_s <= task.next_limit_s]
     return Limit.STOP if Limit.STOP in passed else max(passed, default=None)

@@ -30,8 +30,9 @@ class Devices(Controller):
         group = super().prepare(container)
         if self.v1:
             for kind, major, minor in container.denied_devices:
-                # Container runtimes allow mknod of every device in their child groups, which fails
-                # if it is denied here. A new node cannot be opened either.
+                # Deny only reads and writes. Container runtimes allow mknod of every device in
+                # their child cgroups, which fails if mknod is denied here. A newly created node
+                # still cannot be opened.
                 group.write("devices.deny", f"{kind} {major}:{minor} rw")
         elif container.denied_devices:
             try:
@@ -41,5 +42,6 @@ class Devices(Controller):
         return group
 
     def recover(self, container_id: str, resources: Resources) -> None:
-        # A container from before --devices has no group yet for its checks to join.
+        # A container started before --devices was set has no devices cgroup, which its checks need
+        # to join.
         self.group(container_id).make()

@@ -35,7 +35,7 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.isolation.disk")
 
 MB: Final = 1024 * 1024
-# For each tenant, so that a huge tree delays only the checks of its owner.
+# The number of threads per tenant, so that a huge tree delays only the checks of its owner.
 THREADS: Final = 2
 # Check early, to catch data that was fetched or written at start-up.
 FIRST_CHECK_S: Final = 1.0

@@ -25,7 +25,7 @@ class _Scan:
         # (uid, a name in the process's environment or cgroup path) -> pids.
         self.named: dict[tuple[int, str], list[int]] = defaultdict(list)
         for pid in psutil.pids():
-            with contextlib.suppress(OSError, IndexError):  # it has exited
+            with contextlib.suppress(OSError, IndexError):  # The process has exited.
                 self._add(pid)
         reuse_s = max(_MIN_REUSE_S, (time.thread_time() - began_s) * IDLE_RATIO)
         self.expires_s = time.monotonic() + reuse_s

@@ -26,7 +26,7 @@ _MAPPING_WITH_RSS: Final = _MAPPING + r"(?:\n.*)*?\nRss: +(\d+) kB"
 
 @dataclass(frozen=True)
 class Ownership:
-    """What makes a deleted file a container's own.
+    """The criteria for charging a deleted file to a container.
 
     A file counts if it was in one of `directories` or in the image's writable layer, or if the
     container's user owns it and has it open for writing. A library that was upgraded under a
@@ -45,7 +45,7 @@ def unlinked_files(pids: Iterable[int], own: Ownership) -> dict[int, int]:
     """Return the allocated bytes of each deleted file that the processes hold, by inode."""
     sizes: dict[int, int] = {}
     for pid in pids:
-        with contextlib.suppress(OSError):  # it has exited, or the agent may not inspect it
+        with contextlib.suppress(OSError):  # The process has exited or cannot be inspected.
             process = _Process(pid, own, sizes)
             process.add_open_files()
             process.add_mapped_files()
@@ -73,7 +73,7 @@ class _Process:
                 self._estimate_mapped_files()
                 return
             except OSError:
-                continue  # unmapped since
+                continue  # The file has been unmapped in the meantime.
 
     def _estimate_mapped_files(self) -> None:
         """Count resident pages, since only root may stat a mapping and the file may be sparse."""

@@ -53,7 +53,7 @@ class _OrderedStop:
         self._known: dict[int, int] = {}
         # The live processes of step 1, or None before that step.
         self._first: list[Process] | None = None
-        # The processes that have had the signal, or will get it as suspended shells.
+        # The processes that were signalled, and the suspended shells that will be signalled later.
         self._signalled: set[_Key] = set()
         self._suspended: list[Shell] = []
         self._wrappers: list[Process] = []
@@ -85,7 +85,8 @@ class _OrderedStop:
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
         self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
-        # Signals can turn shells passive, and so make further orphans.
+        # Repeat, because `_signal` may mark a shell as passive, which makes its children count as
+        # orphans.
         while due := [each for each in self._orphans(members) if self._is_due(each, now_s)]:
             for each in due:
                 self._signal(table, each, pipes)
@@ -103,7 +104,7 @@ class _OrderedStop:
         return list(filter(is_alive, self._members))
 
     def release(self) -> None:
-        """Let all that is suspended run again. The init exits with the main process's status."""
+        """Resume the suspended shells and init, which exits with the main process's status."""
         self._known = {}
         self._resume_shells()
         if self._init is not None:
@@ -188,7 +189,10 @@ class OrderedStops:
         return container_id in self._stops
 
     def survivors(self, container_id: str) -> list[Process]:
-        """Return the live processes that a stop has seen, even if nothing else marks them."""
+        """Return the live processes that a container's stop has found.
+
+        The result includes processes that can no longer be traced to the container in other ways.
+        """
         return self._stops[container_id].survivors() if container_id in self._stops else []
 
     def end(self, container_id: str) -> None:

@@ -74,7 +74,8 @@ class Pipes:
     def is_filter(self, process: Process, number: int) -> bool:
         """Return whether a process reads another's output and would die of a signal, like `tee`.
 
-        Its death would break the pipe, and so end the program at its next line of output.
+        Killing such a filter would break the pipe, and so end the program at its next line of
+        output.
         """
         source = descriptor(process, 0)
         if not (source.startswith("pipe:") and source in self._outputs):
@@ -126,7 +127,7 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
     """Return the processes that get a signal which is not meant to stop the task.
 
     Most signals end a process that has no handler. Such a process is therefore left out if another
-    one has a handler, even if that is further down.
+    process has a handler, even one deeper in the process tree.
     """
     found = recipients_of(table, root, number, pipes)
     listeners = [each.process for each in found.shells if each.has_trap]
@@ -151,7 +152,7 @@ def _is_background(command: Process, shell: Process) -> bool:
     """Return whether a shell has started a command with `&`.
 
     POSIX has such a command ignore SIGINT and SIGQUIT, and read from a newly opened /dev/null. The
-    second sign counts only for a command that sets up both signals itself.
+    stdin test is used only for a command that sets up both signals itself.
     """
     name, numbers = program_name(command), (signal.SIGINT, signal.SIGQUIT)
     if name in _SHELLS:

@@ -45,7 +45,8 @@ def has_trap(shell: Process, number: int) -> bool:
         return True
     script = command_line + _script_file(shell)
     if b"trap" not in script:
-        # A trap on EXIT must then come from another file, which may set further traps.
+        # The script sets no trap, so any EXIT trap comes from another file, which may also trap
+        # this signal.
         return has_exit_trap
     return _names_signal(script, number)
 

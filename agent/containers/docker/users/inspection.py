@@ -48,7 +48,8 @@ async def inspect_user(
     engine: Engine, image: str, user: str, home: str, labels: Mapping[str, str]
 ) -> ImageUser:
     """Resolve `user` for the container with `labels`. Raises InvalidValue or EngineError."""
-    # With an ID that the agent does not know, the agent's next start removes a leftover.
+    # Use a container ID that the agent does not know, so that the agent's next start removes this
+    # container if it is left behind.
     name = f"{labels[LABEL_CONTAINER]}-accounts"
     config = {"entrypoint": ["unused"], "labels": {**labels, LABEL_CONTAINER: name}}
     host = {"log": {}, "network_mode": "none"}

@@ -35,7 +35,10 @@ class UserProvisioner:
         self._cache: dict[tuple[str, str], ImageUser] = {}
 
     async def apply(self, request: CreateRequest, spec: ContainerSpec, owner: User) -> None:
-        """Provide for the request's user. Raises MesosPyError, OSError or EngineRejected."""
+        """Give the request's non-root user an account, a home and the task's files.
+
+        Raises MesosPyError, OSError or EngineRejected.
+        """
         async for _ in Attempts():
             try:
                 found = await self._inspect(request)
@@ -74,7 +77,8 @@ class UserProvisioner:
         is_mounted = is_valid_home(found.home) and _is_mounted(request, found.home)
         home = found.home if found.is_home_writable or is_mounted else SANDBOX
         request.config["environment"].setdefault("HOME", home)
-        # Package managers cannot replace a mounted file, so a complete account is left alone.
+        # Do not mount account files if the image already has the account, because package managers
+        # cannot replace a mounted file.
         if not user.name and accounts.home_of(user):
             return
         user = user._replace(groups=tuple(int(each) for each in groups if each.isdecimal()))

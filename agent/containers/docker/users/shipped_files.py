@@ -33,7 +33,7 @@ def move_out_of_reach(work_dir: str, spec: ContainerSpec) -> pb.ContainerInfo:
     if shipped:
         directory.parent.mkdir(temp_dirs.SEARCHABLE, exist_ok=True)
         directory.mkdir(temp_dirs.PRIVATE)
-    # A file must leave before the folder that contains it.
+    # Move the longest paths first, so that a file is moved before its parent directory.
     for number, volume in enumerate(sorted(shipped, key=lambda each: -len(each.host_path))):
         *above, name = split_relative_path(_FIELD, volume.host_path)
         with (

@@ -47,7 +47,7 @@ def write_tar(blob: Path, target: Path, diff_id: str, max_bytes: int) -> str:
                 suspects += (output.tell() + each for each in _suspect_headers(chunk))
                 checksum.update(chunk)
                 output.write(chunk)
-        # Images find each other's layers by diff ID, so a false one must never be stored.
+        # Images share layers by diff ID, so a layer must never be stored under a wrong ID.
         if checksum.hexdigest() != expected:
             raise ValueError(f"its content does not match its diff ID {diff_id}")
         edits = list(_edits(target, suspects)) if suspects else []

@@ -84,7 +84,7 @@ class Cache:
                 return previous
             await self._save(previous.untagged(proof))
         if stored := self.catalog.records.get(record.digest):
-            # Containers may be using the stored files, so those stay.
+            # Keep the stored files, because containers may be using them.
             size = stored.size_bytes or record.size_bytes
             record = replace(stored, config=record.config, size_bytes=size)
         try:
@@ -99,7 +99,8 @@ class Cache:
         await in_thread(self.directory.save, record, staging)
         used_at = self.catalog.used_at.get(record.digest, time.time())
         self.catalog.put(record, used_at)
-        # The write has changed the modification time that stores this.
+        # The time of last use is stored as a modification time, which the write has just
+        # overwritten.
         self._unsaved_uses[record.digest] = used_at
         return record
 
@@ -127,7 +128,8 @@ class Cache:
             space = await in_thread(self.directory.space)
             return space.lacks_headroom(self._config.headroom, incoming_bytes)
 
-        # Locked for one image at a time, so that a small pull does not wait for a large one's room.
+        # Take the lock for one removal at a time, so that a small pull does not wait while space is
+        # freed for a large pull.
         while await is_short():
             async with self._collecting:
                 if not await is_short() or not await uninterrupted(
@@ -136,7 +138,10 @@ class Cache:
                     return
 
     async def shrink(self, is_short: Callable[[], bool]) -> bool:
-        """Collect, and continue while `is_short`. Return whether the store has become smaller."""
+        """Collect garbage, then remove more images while `is_short` returns true.
+
+        Returns whether the store has become smaller.
+        """
         before = self.catalog.size_bytes()
         await self.collect()
         while self._config.headroom and is_short():
@@ -193,12 +198,13 @@ class Cache:
             victim = self.catalog.next_victim(self._pinned(), excluded, incoming)
             if victim is None:
                 return False
-            # Before the first await, so that no launch can pin it.
+            # Remove the image from the catalog before the next await, so that no launch can pin it.
             self.catalog.remove(victim.digest)
             try:
                 retired = await in_thread(self.directory.retire, victim.digest)
             except OSError:
-                # As the newest, it does not hold up the removal of the others.
+                # Put the image back as the most recently used, so that other images are tried
+                # first.
                 self.catalog.put(victim, time.time())
                 raise
             self._loose_layers.update(each.id for each in victim.layers)

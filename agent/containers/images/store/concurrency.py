@@ -35,7 +35,10 @@ class Slots:
 
 
 class RegistrySlots:
-    """Slots that tenants share fairly. A registry may hang, so it gets part of a tenant's."""
+    """Concurrency slots that tenants share fairly.
+
+    Each registry may use only some of a tenant's slots, because a registry may hang.
+    """
 
     def __init__(self, per_registry: int, total: int) -> None:
         self._by_registry = Slots(per_registry)
@@ -86,7 +89,7 @@ async def uninterrupted(work: Awaitable[T]) -> T:
         except asyncio.CancelledError as error:
             cancelled = error
     if cancelled is not None:
-        future.exception()  # marks it as retrieved
+        future.exception()  # Mark the exception as retrieved, so that asyncio does not log it.
         raise cancelled
     return future.result()
 

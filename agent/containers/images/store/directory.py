@@ -29,7 +29,8 @@ log = logs.get("agent.images")
 
 FORMAT: Final = 2
 _RECORD: Final = "image.json"
-# Written once and kept apart from the record, so that a damaged record frees no layer in use.
+# The layer list is written once, in its own file, so that a damaged record cannot cause layers in
+# use to be deleted.
 _LAYERS: Final = "layers.json"
 _DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
 
@@ -85,7 +86,7 @@ class StoreDirectory:
         return salt
 
     def load(self) -> list[tuple[Record, float]]:
-        """Return each image with its time of last use, and delete the layers that none has."""
+        """Return each image with its time of last use, and delete the layers that no image uses."""
         found = []
         for path in list(self._images.iterdir()):
             used_at = path.lstat().st_mtime
@@ -112,7 +113,8 @@ class StoreDirectory:
             content = json.loads((path / _RECORD).read_bytes())
             record = _decode(bare, content)
         except (OSError, *_DAMAGED) as error:
-            # A container may still use the files. Without proofs, a launch pulls again.
+            # Keep the files, which a container may still use. The bare record has no proofs, so the
+            # next launch pulls again.
             log.warning("damaged image record", path=str(path), error=error)
             return bare
         if "tenants" not in content:  # format 1
@@ -122,7 +124,7 @@ class StoreDirectory:
         return record
 
     def link_old_blobs(self, wanted: Collection[Path], donors: Iterable[Record]) -> set[Path]:
-        """Create those files of `wanted`, named by digest, that images from format 1 have."""
+        """Hard-link the `wanted` blobs that format 1 images have, and return their paths."""
         found: set[Path] = set()
         for image in (self.path(each.digest) for each in donors if not each.layers):
             for path in set(wanted) - found:
@@ -151,7 +153,7 @@ class StoreDirectory:
 
     def save_use_times(self, used_at: Mapping[str, float]) -> None:
         for digest, timestamp in used_at.items():
-            with contextlib.suppress(OSError):  # only the order of removal depends on it
+            with contextlib.suppress(OSError):  # These times affect only the order of removal.
                 os.utime(self.path(digest), (timestamp, timestamp))
 
     def retire(self, digest: str) -> Path:

@@ -58,7 +58,7 @@ class _Pull:
     task: asyncio.Task[Image] = field(init=False)
     # Empty until the manifest has arrived.
     digest: str = ""
-    # Set when a pull that resolved the name later has stored its result.
+    # Set when a newer pull of the same name has stored its result.
     superseded: bool = False
     waiters: list[Requester] = field(default_factory=list)
     step: str = ""
@@ -195,11 +195,14 @@ class ImageStore:
         return self._directory.root.stat().st_dev == path.stat().st_dev
 
     def get_room_from(self, make_room: MakeRoom) -> None:
-        """Set what a pull calls if it does not fit."""
+        """Set the callback that frees disk space when a pull does not fit."""
         self._puller.area.make_room = make_room
 
     async def shrink(self, is_short: Callable[[], bool]) -> bool:
-        """Remove unused images for the headroom and while `is_short`. Return whether any went."""
+        """Remove unused images until the disk has its headroom and `is_short` returns false.
+
+        Returns whether the store has become smaller.
+        """
         try:
             return self._collector is not None and await self._cache.shrink(is_short)
         except OSError as error:
@@ -246,7 +249,10 @@ class ImageStore:
     async def _join(
         self, proof: Proof, login: Login | None, requester: Requester, *, fresh: bool
     ) -> Image:
-        """Wait for a shared pull. Its pin ends on return, so pin before the next await."""
+        """Start or join a shared pull, and return its image.
+
+        The pull stops pinning the image on return, so the caller must pin it before the next await.
+        """
         pull = self._joinable.get((requester.tenant, proof))
         # A tag may have moved since a running pull resolved it.
         if pull is None or (fresh and pull.digest):
@@ -280,7 +286,7 @@ class ImageStore:
 
     async def _run(self, pull: _Pull) -> Image:
         try:
-            with contextlib.suppress(Displaced):  # worth a second attempt
+            with contextlib.suppress(Displaced):  # Retry once if another tenant filled the disk.
                 return await self._pull(pull)
             return await self._pull(pull)
         except TimeoutError:

@@ -101,7 +101,7 @@ class Proxy:
 
 def _drain(pipe: int, write: Callable[[bytes], None]) -> None:
     os.set_blocking(pipe, True)
-    with contextlib.suppress(OSError):  # only throughput depends on it
+    with contextlib.suppress(OSError):  # The pipe size affects only throughput.
         fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     while chunk := os.read(pipe, _PIPE_BYTES):
         write(chunk)

@@ -117,8 +117,8 @@ class Puller:
         """Wait for running pulls that fetch the same data.
 
         A tenant's images that lack the same base take turns, so the base is downloaded once. Only
-        the group's lock spans tenants. Its holder has left all queues, and sends the same requests
-        that the waiter would send.
+        the group's lock spans tenants. The pull that holds the lock waits in no other queue, and
+        sends the same requests that the waiter would send.
         """
         reusable = self._cache.catalog.reusable_layers([each.id for each in sources], job.proof)
         base = sources[min(len(reusable), len(sources) - 1)].id

@@ -24,7 +24,8 @@ _POLL_S: Final = 0.1
 # An estimate of a layer's unpacked and temporary files, relative to its download.
 _EXPANSION: Final = 3
 
-# Frees space outside the store, given a tenant, its incoming bytes and a probe of the shortage.
+# A callback that frees space outside the store. It takes the tenant, the pull's size, and a
+# function that returns the bytes still missing.
 MakeRoom: TypeAlias = Callable[[str, int, Callable[[], int]], Awaitable[None]]
 
 
@@ -39,7 +40,7 @@ class Staging:
     tenant: str
     path: Path
     peak_bytes: int = 0
-    # Whether a greedier tenant has filled the disk during this pull.
+    # Whether another tenant's larger pulls have filled the disk during this pull.
     displaced: bool = False
 
 
@@ -96,9 +97,10 @@ class StagingArea:
         await self.wait_for_space(staging)
 
     async def wait_for_space(self, staging: Staging) -> None:
-        """If the disk is short, fail the greediest pull, and let others wait for its space."""
+        """Wait while the disk is full, or fail if `_blame` chooses this pull to give way."""
         while True:
-            # Listed first, so that a pull that leaves meanwhile does not pass the blame on.
+            # List the pulls before checking the disk. Otherwise, if the pull that filled the disk
+            # ended in between, another pull would be failed in its place.
             rivals = list(self._active)
             if not (await in_thread(self._directory.space)).is_full():
                 return
@@ -111,7 +113,8 @@ class StagingArea:
         """Return the pull that must give way, and mark other tenants' pulls as displaced."""
         for each in rivals if len(rivals) > 1 else ():
             size = await in_thread(disk_usage, each.path)
-            # A failed pull stays the greediest while its files are being deleted.
+            # Compare peak sizes, so that no second pull fails while the failed pull's files are
+            # being deleted.
             each.peak_bytes = max(each.peak_bytes, size)
         culprit = rivals[greediest([(each.tenant, each.peak_bytes) for each in rivals])]
         for each in rivals:

@@ -27,14 +27,15 @@ from mesos_py.errors import Unavailable
 _PACKAGES: Final = {"skopeo": "skopeo", "umoci": "umoci", "setpriv": "util-linux"}
 # Other variables could lead skopeo to root's credentials.
 _INHERITED: Final = re.compile(r"PATH|SSL_CERT_(FILE|DIR)|(?i:(https?|no)_proxy)")
-# The shell covers an agent that died before setpriv asked for the signal.
+# Kill the tool when the agent dies. The shell checks the parent's PID, in case the agent died
+# before setpriv requested the signal.
 _TETHER: Final = ("--pdeathsig", "KILL", "/bin/sh", "-c", '[ "$PPID" = "$0" ] && exec "$@"')
 # What the agent's interpreter may need to start.
 _FOR_PYTHON: Final = re.compile(r"PYTHON\w+|LD_LIBRARY_PATH")
 _POLICY: Final = Path("/etc/containers/policy.json")
 # No manifest has this digest, so skopeo refuses the destination without contacting it.
 _NOWHERE: Final = f"docker://localhost:0/nowhere@sha256:{'0' * 64}"
-# The errors of the two steps that follow the policy check.
+# These errors come from steps after the signature policy check, so they show that the check passed.
 _POLICY_PASSED: Final = re.compile(
     r"skopeo failed: (initializing image from source |Digest of source image's manifest would not)"
 )

@@ -12,7 +12,8 @@ from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import Reference
 
 ANONYMOUS: Final = ""
-# Per image, because short-lived tokens add a proof each. A dropped one costs a manifest request.
+# The maximum number of proofs per image, since every short-lived token adds one. Dropping a proof
+# only costs another manifest request.
 MAX_PROOFS: Final = 256
 
 
@@ -57,7 +58,8 @@ class Record:
     def is_readable_with(self, proof: Proof) -> bool:
         """Return whether the holder of `proof` could download this image's blobs anyway.
 
-        A manifest from another repository proves nothing: anyone can serve one that names them.
+        A manifest from another repository proves nothing: anyone can serve a manifest that names
+        these blobs.
         """
         return any(
             each.login in (ANONYMOUS, proof.login)
@@ -81,7 +83,7 @@ class Record:
         return replace(self, proofs=(*self.proofs, proof)[-MAX_PROOFS:])
 
     def untagged(self, proof: Proof) -> Record:
-        """Replace a tag that has moved with the digest that it had."""
+        """Return the record with the proof for a moved tag replaced by a proof for its digest."""
         rest = replace(self, proofs=tuple(each for each in self.proofs if each != proof))
         return rest.with_proof(proof.at(self.source_digest(proof)))
 
@@ -161,7 +163,7 @@ class Catalog:
         """Return the least recently used image of the tenant that uses the most space.
 
         `incoming` has the bytes that tenants are about to add. An image with several tenants counts
-        as that of the most modest one. Pinned and excluded images are never chosen.
+        for the tenant that uses the least space. Pinned and excluded images are never chosen.
         """
         kept = {*pinned, *(each.digest for each in excluded)}
         candidates = (
