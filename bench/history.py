@@ -50,7 +50,8 @@ def run(quick: bool) -> Result:
     pairs = zip(map(_per_task_us, off), map(_per_task_us, on), strict=True)
     overhead = Spread.of([100 * (with_it / without - 1) for without, with_it in pairs])
     writer = Spread.of([100 * each["threads_cpu_s"] / each["cpu_s"] for each in on])
-    # The pairs are noisy, and the overhead cannot be less than the writer thread's share.
+    # The paired runs are noisy, so use the writer thread's CPU share as a lower bound on the
+    # overhead.
     percent = max(overhead.median, writer.median)
     slowest_ms = max(map(max, lookups.values()))
     return Result(

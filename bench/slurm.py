@@ -132,7 +132,8 @@ def _on_mesos_py(running: Processes, jobs: int, queued: int) -> dict[str, list[f
     env = {"PATH": f"{commands}:{os.defpath}", "MESOS_PY_MASTER": master}
 
     def repeat(number: int, count: int) -> None:
-        # The API fills the queue much sooner than sbatch. The details are what squeue reads.
+        # The API fills the queue much faster than sbatch. Copy the first job's details, which
+        # squeue reads.
         with JobClient(master) as client:
             [first] = client.request("GET", "/submissions", {"number": str(number)})["submissions"]
             job = {"name": first["name"], "command": "sleep 86400", "cpus": 1}

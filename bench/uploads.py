@@ -55,7 +55,7 @@ def run(quick: bool) -> Result:
 
 @step
 def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
-    """Return the seconds of the run and its floor, and the extra MB by kind of process."""
+    """Return the times of the upload and of local copies, and the extra MB by kind of process."""
     path, data = running.directory / "data", os.urandom(size_mb << 20)
     path.write_bytes(data)
     master, address = running.daemon("master")

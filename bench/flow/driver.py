@@ -59,7 +59,7 @@ class Driver:
             jobs = []
 
     def churn(self, tasks: int, interval_s: float = 1.0, *, keep: bool = False) -> Timing:
-        """Let time pass, finish random tasks, and run a round with new ones for as many CPUs."""
+        """Advance the time, finish random tasks, and schedule new tasks for the freed CPUs."""
         self.now_s += interval_s
         cpus = 0.0
         for task_id in self.workload.rng.sample(list(self.cell.running), tasks):

@@ -18,7 +18,8 @@ from frameworks.flow.solvers.dimacs import write_dimacs
 from frameworks.flow.solvers.race import Solver
 from mesos_py.base import gc_tuning
 
-# Until the tasks that filled the cell are this old, the networks are unusually large.
+# Unmeasured rounds. The flow networks are unusually large while the tasks that filled the cell are
+# new.
 WARM_UP_ROUNDS: Final = 20
 
 

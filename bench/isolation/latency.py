@@ -113,7 +113,7 @@ def measure(
             client, port = _start_server(running, root, kind)
             send(port, count)  # warm-up
             sent = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds)) if kind == POSIX else count
-            # Runs with precedence are quick, and their small difference needs more samples.
+            # Double the CGROUPS runs: they are quick, and their small slowdown needs more samples.
             for _ in range({CGROUPS: 2 * runs, POSIX: 1}.get(kind, runs)):
                 if kind == CGROUPS:
                     results.samples.setdefault(ALONE, []).append(send(port, count))
@@ -154,7 +154,7 @@ def _start_server(running: Processes, root: str, kind: str) -> tuple[JobClient, 
 def _job(
     client: JobClient, directory: Path, kind: str, spinning: int
 ) -> Iterator[Callable[[], float]]:
-    """Run a hog, and yield a function that returns its mean CPU use since it was complete."""
+    """Run a CPU hog, and yield a function that returns its mean CPU use since it fully started."""
     name = f"hog-{time.monotonic_ns()}"
     started = directory / name
     command = HOG.format(spinning=spinning, started=started)

@@ -106,7 +106,7 @@ def _files(number: int, count: int) -> dict[str, bytes]:
 
 
 def _run(argv: list[str], expected: str, store: Path) -> tuple[float, float]:
-    # Neither side may pay for what the other has written.
+    # Flush earlier writes, so that they do not slow down this measurement.
     os.sync()
     before_mb, began_s = _used_mb(store), time.monotonic()
     done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=_TIMEOUT_S)

@@ -51,7 +51,7 @@ class MesosPy:
 def measure(
     system: MesosPy | Nomad, pids: Path, instances: int, batch: int
 ) -> dict[str, list[float]]:
-    """Return seconds by measure. The first job includes whatever a system starts on first use."""
+    """Return the durations of each step. "first" includes the system's lazy initialization."""
 
     def timed(
         name: str, kind: str, count: int, script: str, done: Callable[[str], int]

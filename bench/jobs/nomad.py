@@ -52,7 +52,7 @@ class Nomad:
         client = {
             "network_interface": "lo",
             "cpu_total_compute": slots * _TASK_MHZ,
-            # Collecting sandboxes would slow its launches.
+            # Collecting sandboxes would slow Nomad's launches.
             "gc_max_allocs": 100_000,
             "gc_disk_usage_threshold": 100,
             "options": {
@@ -79,7 +79,7 @@ class Nomad:
             "LogConfig": {"Disabled": not self._logs, "MaxFiles": 1},
         }
         group = {"Name": name, "Count": count, "Tasks": [task], "EphemeralDisk": {"SizeMB": 20}}
-        # Its delay has random jitter, so the replacement is measured without one.
+        # Nomad adds random jitter to the restart delay, so measure replacement without a delay.
         group["RestartPolicy"] = {"Delay": 0}
         self._call("POST", "jobs", {"Job": {"ID": name, "Type": kind, "TaskGroups": [group]}})
 

@@ -40,7 +40,10 @@ while :; do wait; done
 
 
 class Readers:
-    """A cluster of real agents, on which `jobs` services with `tasks` tasks in all read one job."""
+    """A cluster of real agents whose services render one backend job's endpoints in a template.
+
+    There are `jobs` such services, with `tasks` tasks in total.
+    """
 
     def __init__(self, running: Processes, agents: int, tasks: int, jobs: int) -> None:
         self._master, self.address = running.daemon("master")
@@ -63,7 +66,7 @@ class Readers:
         self._pids = list(map(int, pids.read_text().split()))
 
     def give_master_a_core(self) -> int:
-        """Move the master and its job scheduler to one core, and all else off it. Return it."""
+        """Give the master and its job scheduler a core to themselves, and return its number."""
         own, *others = sorted(os.sched_getaffinity(0))
         master = psutil.Process(self._master.pid)
         masters = {master, *master.children()}
@@ -84,7 +87,7 @@ class Readers:
         return self._timed(self._scale)
 
     def floor(self) -> float:
-        """Return the seconds if this process only writes the files and signals the tasks."""
+        """Time the baseline, in which this process writes the files and signals the tasks."""
 
         def write_and_signal() -> None:
             for pid in self._pids:

@@ -18,7 +18,8 @@ from frameworks.jobs.client import JobClient
 
 INSTANCES: Final = 4
 _SERVER: Final = f"exec {sys.executable} -m http.server --bind $HOST $PORT"
-# Without retries or checks, HAProxy hides no stale endpoint.
+# HAProxy runs without retries or health checks, so that a stale endpoint shows up as a failed
+# request.
 _CONFIG: Final = """\
 global
     stats socket {socket} mode 600 level admin
@@ -66,7 +67,7 @@ class Site:
         self._expect("complete")
 
     def roll_back(self) -> None:
-        """Apply a version that fails only at the last instance, so that the others must return."""
+        """Apply a version that fails only at the last instance, so that all others roll back."""
         self._apply("3", f"test $MESOS_PY_INSTANCE -lt {INSTANCES - 1} && {_SERVER}")
         self._expect("rolled_back")
 

@@ -47,7 +47,10 @@ class _Progress:
 
 
 class _Pool:
-    """Slots that go to requests in order of arrival, and then to the policy. Nothing is killed."""
+    """A pool of slots without preemption.
+
+    Jobs get their requested slots in order of arrival, and the policy assigns the remaining slots.
+    """
 
     def __init__(self, cell: Cell, policy: str) -> None:
         self.loop = EventLoop()

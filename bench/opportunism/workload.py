@@ -10,7 +10,8 @@ from typing import Final
 
 from master.simulator import experiment, workload
 
-# Common requests in section 6 of the Omega paper. Its fourth, 1,000, is too large for these cells.
+# Common worker counts from section 6 of the Omega paper. The paper's fourth value, 1,000, is too
+# large for these cells.
 REQUESTS: Final = (5, 11, 200)
 # The paper says that a fifth of all jobs are MapReduce jobs.
 OTHERS_PER_JOB: Final = 4

@@ -43,7 +43,7 @@ class _Link(Connection):
         self._peers: list[Receiver] = []
         self._requests: list[bytes] = []
         self._tasks: list[asyncio.Task[None]] = []
-        # Requests go to the first.
+        # Requests are sent on the first connection.
         self._writers: list[asyncio.StreamWriter] = []
 
     def open(self, method: str, receiver: Receiver) -> int:

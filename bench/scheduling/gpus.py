@@ -35,10 +35,10 @@ HOURS: Final = 48
 # The sizes and durations are those that the Gavel scheduler derives from Microsoft's Philly trace.
 _SIZES: Final = {1: 0.70, 2: 0.10, 4: 0.15, 8: 0.05}
 _LONG_SHARE: Final = 0.2
-# These offer 120% of the GPUs' capacity, so that a queue forms.
+# This arrival rate demands 120% of the GPUs' capacity, so that a queue forms.
 _JOBS_PER_HOUR: Final = 9.6
 _USERS: Final = 8
-# No job runs for longer.
+# Arrivals are generated from this long before time 0, which exceeds the longest job.
 _HISTORY_S: Final = 7 * 86_400
 _COLUMNS: Final = ("submit", "job", "user", "cpus", "mem", "gpus", "duration", "time_limit")
 _GPUS: Final = Resources.parse(AGENT).scalars["gpus"]
@@ -100,7 +100,7 @@ def write_trace(path: Path, hours: int, seed: int, *, has_limits: bool) -> Path:
 
 
 def _rows(hours: int, rng: random.Random, *, has_limits: bool) -> Iterator[tuple[object, ...]]:
-    """Yield the rest of the earlier jobs that would still run at time 0, and then new jobs."""
+    """Yield the jobs still running at time 0, with their remaining durations, then new jobs."""
     at_s, users = -float(_HISTORY_S), range(1, _USERS + 1)
     for number in itertools.count():
         at_s += rng.expovariate(_JOBS_PER_HOUR / 3600)

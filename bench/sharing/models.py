@@ -190,7 +190,7 @@ class TaskModel(Model):
 
 
 class ExecutorModel(Model):
-    """RDD: one executor per running or pending task, kept until the job ends or it is asked back.
+    """RDD: one executor per running or pending task, kept until the job ends or it is revoked.
 
     Jobs run one at a time. Their stages are too short for an executor's idle timeout to expire.
     """
@@ -201,7 +201,7 @@ class ExecutorModel(Model):
         self._idle: dict[str, None] = {}
         # The duration of each busy executor's task.
         self._busy: dict[str, float] = {}
-        # Busy executors that were asked back, and their agents.
+        # The agent ID of each busy executor that the master is revoking.
         self._leaving: dict[str, str] = {}
         self._framework.on_asked_back = self._on_asked_back
 
@@ -225,7 +225,7 @@ class ExecutorModel(Model):
         self._dispatch()
 
     def _hand_back(self) -> None:
-        """Release each leaving executor once it, or another one on its agent, is idle."""
+        """Release each revoked executor once it is idle, or an idle one on its agent instead."""
         for executor, agent_id in list(self._leaving.items()) if self._idle else ():
             spare = (
                 each

@@ -23,7 +23,7 @@ from frameworks.flow.core.policies.spread import Spread
 BURST: Final = 0.08
 SHORT_LOAD: Final = 0.8
 SHORT_JOB_TASKS: Final = 10
-# 3.5 and 0.27 tell a result that is close to a published one from a better one.
+# The durations 3.5 and 0.27 distinguish matching a published result from beating it.
 DURATIONS_S: Final = (40, 20, 10, 5, 3.5, 2, 1, 0.5, 0.375, 0.27, 0.2, 0.1, 0.05, 0.02, 0.005)
 # A response time up to this multiple of the task duration counts as ideal.
 IDEAL: Final = 1.1

@@ -37,9 +37,10 @@ MAX_MACHINES: Final = 50
 MAX_RACKS: Final = 20
 LOCALITY_LOAD: Final = 0.9
 
-# The last one is compared with the paper.
+# Utilizations in percent. The highest is compared with the paper.
 UTILIZATIONS: Final = (30, 60, 80)
-# The share of the tasks that only fill the empty cell.
+# The fraction of tasks left out of the results, because they arrive while the cell is still
+# filling.
 WARM_UP: Final = 0.25
 REQUEST_MBPS: Final = 5000.0
 TICK_S: Final = 0.1
@@ -203,9 +204,10 @@ def simulate(
 
 
 def is_overloaded(links: Sequence[Link], seconds: float) -> bool:
-    """Return whether the machines with the least free bandwidth got more work than it carries.
+    """Return whether the machines with the least free bandwidth got more work than they can do.
 
-    Only their slots then bound the backlog, so more than half of these are in use on average.
+    On such a machine only the slot count limits the backlog, so the test is whether more than half
+    of the slots are in use on average.
     """
     most_mbps = max(link.inbound_mbps for link in links)
     task_s = statistics.fmean(link.task_s for link in links if link.inbound_mbps == most_mbps)
