@@ -61,7 +61,7 @@ def main() -> int:
     arguments = _parse_arguments()
     root = arguments.root.resolve()
     modules = discovery.read_modules(root)
-    # All checks are instrumented, because a selected one may decide through the others.
+    # Instrument all checks, because a selected check may call the others to make its decision.
     checks = discovery.discover(modules)
     mutants = [
         (number, str(each))

@@ -62,7 +62,7 @@ class Check:
     function: str
     kind: Kind
     source: str
-    # The members of `Action` that it names.
+    # The members of `Action` that the check names.
     actions: frozenset[str]
     node: ast.expr = field(compare=False, repr=False)
 

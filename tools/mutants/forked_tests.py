@@ -38,7 +38,7 @@ class Result:
     test: str
     outcome: str = Outcome.PASSED
     seconds: float = 0.0
-    # The checks that denied during the test, or would have without the mutant.
+    # The checks that denied a request during the test, or would have denied one without the mutant.
     denials: list[int] = field(default_factory=list)
     details: str = ""
 

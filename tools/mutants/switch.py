@@ -83,7 +83,7 @@ def install(authorizer: type) -> None:
 
 
 def call(number: int, function: Callable[..., Any]) -> Callable[..., Any]:
-    """Attribute to a check every decision that is made while `function` runs."""
+    """Wrap `function` so that its authorization decisions are attributed to check `number`."""
 
     def attributed(*args: Any, **kwargs: Any) -> Any:
         token = _enclosing.set((*_enclosing.get(), number))
@@ -103,7 +103,7 @@ def action(number: int, member: Any) -> Any:
 
 
 def hold(number: int, method: Callable[..., None]) -> Callable[..., None]:
-    """Attribute to a call of `Caller.hold` the later decisions about the held permission."""
+    """Wrap `Caller.hold` so that later decisions on the permission count for check `number`."""
 
     def marked(member: Any, *target: Any) -> None:
         if _active != number:
@@ -115,7 +115,7 @@ def hold(number: int, method: Callable[..., None]) -> Callable[..., None]:
 
 
 def route(number: int, access: Any) -> Any:
-    """Attribute to one route the decisions about the permission that its `Access` names."""
+    """Return a copy of a route's `Access` whose decisions are attributed to check `number`."""
     return dataclasses.replace(access, action=action(number, access.action))
 
 
