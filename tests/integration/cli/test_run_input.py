@@ -51,7 +51,7 @@ def test_every_instance_gets_the_script_uploads_and_stdin_from_one_download(clus
     assert cluster.agents[0].log.count("upload:") == before + 1
 
 
-def test_task_gets_its_directory_user_and_amounts_and_unforwarded_stdin_is_reported(cluster):
+def test_run_sets_task_directory_and_environment_and_warns_that_stdin_is_ignored(cluster):
     script = 'echo $PWD $USER $MESOS_TASK_CPUS $MESOS_TASK_MEM; test -d $HOME/. -a -n "$HOME"'
     ended = cluster.cli("run", "--chdir", "/usr", "--cpus", ".5", "--mem", "1G", script, input=b"x")
     user = pwd.getpwuid(os.getuid()).pw_name

@@ -322,7 +322,7 @@ async def test_2000_short_tasks_with_orphaned_children_leak_no_resources(master,
     assert left == {}
 
 
-async def test_bad_task_fails_after_a_test_launch_that_leaves_no_cgroup(master, agent):
+async def test_task_with_a_missing_program_fails_and_no_cgroup_is_left_behind(master, agent):
     bad = task("t", "/no/such/program")
     bad.command.shell = False
     master.run(bad)

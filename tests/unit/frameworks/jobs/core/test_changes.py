@@ -55,7 +55,7 @@ def test_scaling_continues_the_update_that_is_running():
     assert (update["first_version"], update["version"]) == (1, 2)
 
 
-def test_update_does_not_replace_an_unreachable_instance_that_is_never_replaced():
+def test_update_skips_an_unreachable_instance_if_replace_after_is_never():
     world, fields = World(), {"instances": 3, "replace_after": "never"}
     world.deploy(service(**fields))
     world.alive()[0].host.partition()
