@@ -29,7 +29,8 @@ def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Ite
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-    # Even a healthy scheduler asks for a retry, such as while a dry run loads the agents.
+    # Allow retries even with --timeout. A healthy scheduler also asks for them, for example while a
+    # dry run loads the agents.
     election_s = 0.0 if polls else ELECTION_TIMEOUT_S if waits else timeout_s
     with (
         contextlib.nullcontext() if polls else naming_the_default(master),

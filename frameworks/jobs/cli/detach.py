@@ -38,7 +38,7 @@ PROGRAM: Final = "mesos-py run"
 DELETE_AFTER: Final = "7d"
 _TIMEOUT_S: Final = 10.0
 _MAX_STEM: Final = 80
-# The reason for an agent that is large enough, but whose CPUs are in use.
+# Matches the wait reason for an agent that is large enough, but whose CPUs are in use.
 _LACKS_CPUS: Final = re.compile(r"cpus free(?! beyond)")
 
 # Any other option is refused, including one that `run` gains later.
@@ -136,7 +136,10 @@ def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry
 
 
 def _without_room(reason: str, limit_s: float | None) -> str:
-    """Describe a job for which nothing is free. Only the master knows whether it pauses others."""
+    """Return the message for a job that does not fit on the free resources.
+
+    The message is tentative, because only the master knows whether it will pause other tasks.
+    """
     if not _LACKS_CPUS.search(reason):
         return f"waiting: {reason}"
     if is_short(limit_s):
@@ -209,7 +212,8 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "kill_signal": spec.stopping and spec.stopping.signal,
         "kill_grace": options["kill_grace_s"] is not None and duration_text(spec.grace_s),
         "timeout_notice": options["time_limit_notice"],
-        # As in an attached run, only --retry lets an instance run twice at once.
+        # An unreachable instance may still be running, so replace it only with --retry, as an
+        # attached run does.
         "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}
@@ -235,7 +239,7 @@ def _command_of(spec: Spec) -> str | list[str]:
         return command.value
     if not command.value:
         return list(command.arguments)
-    # Only Docker's arguments lack the program's name.
+    # `arguments` starts with the program's name, except in a Docker container.
     is_docker = spec.container is not None and spec.container.type == spec.container.DOCKER
     return [command.value, *command.arguments[0 if is_docker else 1 :]]
 

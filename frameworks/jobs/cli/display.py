@@ -73,7 +73,7 @@ def age_column(title: str, key: str) -> Column:
 
 
 def table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
-    # Laying out a thousand rows for a terminal takes rich about a second.
+    # Print long tables as plain text, because `rich` takes about a second per thousand rows.
     if output.on_terminal() and len(rows) <= 100:
         output.show_table(rows, columns)
     else:
@@ -116,7 +116,7 @@ def _duration(run: Row) -> str:
 
 
 def _run_age(run: Row) -> str:
-    # A repeated run starts long after its scheduled time.
+    # Use the start time, because a repeated run starts long after its scheduled time.
     has_run = run["state"] not in ("missed", "skipped")
     return output.age(run["start_time"], time.time()) if has_run else ""
 

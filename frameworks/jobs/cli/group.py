@@ -244,7 +244,7 @@ def endpoints(session: Session, name: str | None, port: str | None) -> None:
     query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
     reply = session.client.request("GET", "/endpoints", query)
     if name is not None and not reply["endpoints"]:
-        # A mistyped name must not look like an outage.
+        # Report a mistyped port name as an error, because an empty list looks like an outage.
         job = session.client.request("GET", job_path(name, "export"))["job"]
         if port is not None and all(each["name"] != port for each in job.get("ports", ())):
             raise NotFound("port", port, f"job {name} has no port of this name")

@@ -80,7 +80,7 @@ def _as_toml(job: Json, report: Report, *, listed: bool = False) -> str:
 
 
 def _write_files(result: Conversion, directory: Path, force: bool) -> None:
-    # No name contains "+", so no two jobs share a file.
+    # Job names cannot contain "+", so replacing "/" with it cannot cause a collision.
     files = {
         directory / f"{job['name'].replace('/', '+')}.toml": _as_toml(job, report)
         for job, report in result.jobs
@@ -92,7 +92,7 @@ def _write_files(result: Conversion, directory: Path, force: bool) -> None:
     written: set[Path] = set()
     for path, text in files.items():
         try:
-            # Variables often hold passwords.
+            # Keep the file private, because environment variables often hold passwords.
             write_atomically(path, text.encode(), mode=0o600)
         except OSError as error:
             for each in written - existing:

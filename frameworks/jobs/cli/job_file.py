@@ -116,7 +116,8 @@ def _job_files(directory: Path) -> tuple[list[str], list[str]]:
             jobs.append(file)
         elif not is_named or is_job.get(file):
             warnings.append(f"{file} is among the files of a job, so it is not applied as a job")
-    # A job with a mistake ships nothing, and its error must precede any about its data.
+    # Sort likely job files first. An invalid job's data files are not recognized as data, and their
+    # errors must not hide the job's own error.
     return sorted(jobs, key=lambda file: not is_job.get(file, True)), warnings
 
 
@@ -168,7 +169,7 @@ def _request(
         job, spec, conversions = intake.read(template_sources.with_texts(given, file))
         templates.analyze(job, spec.task.templates)
     except InvalidValue as error:
-        # A field that is in the wrong table may be the cause.
+        # Mention any fields that are in the wrong table, because they may have caused the error.
         others = (each for each in strays if not each.startswith(f"{error.field}."))
         reason = ". ".join([error.reason, *others])
         value = template_sources.source_at(given, error.field) or error.value
@@ -222,7 +223,7 @@ def unread_sources(request: Json) -> dict[str, str]:
 
 
 def check_sources(unread: dict[str, str], stored: Json) -> None:
-    """Refuse a missing file unless the stored job has its value from that same path."""
+    """Refuse a missing secret file, unless the stored job has a value read from the same path."""
     known = secret_sources(stored)
     for field, path in unread.items():
         if field not in known:

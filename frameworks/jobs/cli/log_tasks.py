@@ -22,11 +22,11 @@ MAX_TASKS: Final = 200_000
 # A submission is the first run of its job.
 SUBMITTED_RUN: Final = 1
 _FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
-# A later search also covers this time before the last result, for ends that were reported late.
+# Successive history searches overlap by this much, to catch task exits that are reported late.
 _OVERLAP_S: Final = 60.0
-# For more tasks than this, listing their framework is cheaper.
 # The wait reason of a task that has not started its main command, but already has output.
 _IN_SETUP: Final = "running set-up step"
+# For more tasks than this, listing their framework is cheaper than looking up each task.
 _MAX_LOOKUPS: Final = 50
 
 
@@ -70,7 +70,8 @@ class TaskFinder:
         if job["type"] != "batch":
             for task_id in self._running([e for e in found.values() if e.state == "starting"]):
                 found[task_id] = found[task_id]._replace(state="running")
-        # The status lists the last few. If that list overlaps the previous one, none was missed.
+        # The status lists only the last few ended tasks. Search the history unless that list
+        # overlaps the previous list, in which case no task was missed.
         has_news = job["ended"] and not any(each in self._ended for each in job["ended"])
         if has_news or job.get("state") == "deleted":
             found |= {each.task_id: each for each in self._search(job)}
@@ -96,7 +97,7 @@ class TaskFinder:
         tasks += (task for each in job["framework_ids"] for task in self._client.tasks(each))
         for task in tasks:
             ids = task.task_id.value, task.framework_id.value, task.agent_id.value
-            # Other tasks can have this prefix, but not also this form and a job's framework.
+            # Unrelated tasks can have the same prefix, so also check the format of both IDs.
             match = self._task_id.fullmatch(ids[0]) if _FRAMEWORK_ID.fullmatch(ids[1]) else None
             if match and ids[0].startswith(self._prefix) and is_terminal(task.state):
                 self._since_s = max(self._since_s, task.ended_time - _OVERLAP_S)

@@ -193,7 +193,10 @@ class JobLogs:
         sink(lines.end())
 
     def _copy_all(self, tasks: list[LogTask]) -> None:
-        """Print tasks in order. Reading many ended ones singly would cost a history lookup each."""
+        """Print the tasks' output in order.
+
+        Ended tasks are read in bulk, to save history lookups.
+        """
         for (_, state), group in groupby(tasks, attrgetter("framework_id", "state")):
             alike = list(group)
             if state == "ended" and len(alike) >= MIN_BULK and self._options.lines is None:
@@ -242,7 +245,7 @@ class JobLogs:
         """Yield the live tasks, then those that have started at each poll of an active job."""
         seen = {each.task_id for each in self._tasks.values() if each.state != "starting"}
         yield [self._tasks[each] for each in sorted(seen & self._live)]
-        # Ctrl-C waits for the current poll, so it must not last for a whole election.
+        # Do not wait for elections, because Ctrl-C takes effect only after the current poll.
         self._operator.election_timeout_s = 0.0
         for job in waiting.poll(self._client, self._options.name, limit=MAX_TASKS):
             tasks = []

@@ -92,9 +92,10 @@ def sections(text: str) -> set[str]:
 
 
 def stray_fields(job: object, headers: set[str]) -> list[str]:
-    """Return warnings about fields of the job that a header has put into an open table.
+    """Warn about top-level job fields that were written below a header such as `[env]`.
 
-    Raises InvalidValue if the type of the value also suggests that it was not meant for the table.
+    TOML puts such a field into the header's table, which accepts any key. Raises InvalidValue if
+    the value's type does not suit the table either.
     """
     from frameworks.jobs.core.spec.job import fields_of
 

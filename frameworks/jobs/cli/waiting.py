@@ -34,7 +34,7 @@ class Progress(NamedTuple):
     code: Exit | None = None
 
 
-# Takes a job's status.
+# A function that derives the progress of a change from the job's status.
 Goal: TypeAlias = Callable[[Json], Progress]
 
 
@@ -129,7 +129,7 @@ def poll(client: Connection, name: str, *, limit: int = 0) -> Iterator[Json | No
                 raise
             yield None
         else:
-            # A new job of the same name has another prefix.
+            # A different task prefix means that the job was deleted and created again.
             if (prefix := prefix or job["task_prefix"]) != job["task_prefix"]:
                 return
             yield job

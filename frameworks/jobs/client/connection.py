@@ -80,7 +80,8 @@ class Connection:
                 client._https = https.HttpsMasters(addresses, identity)
             client._files = files.pop_all()
         client.own_number = number
-        # The submitter has reached this location, so a refused connection is an outage.
+        # The address worked for the submitter, so treat a refused connection as an outage and
+        # retry.
         client._mark_connected()
         return client
 
@@ -132,7 +133,7 @@ class Connection:
         """Make a call that is safe to repeat, until a leader answers or the time is up."""
         end = time.monotonic() + self._call_limit_s + wait_s
         if not self._has_connected:
-            # Outside the retries, so that a wrong address fails at once.
+            # Make the first connection without retries, so that a wrong address fails at once.
             with self._within(self._call_limit_s):
                 self._find_leader()
             self._mark_connected()

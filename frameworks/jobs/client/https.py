@@ -59,7 +59,7 @@ class HttpsMasters:
         return response
 
     def _exchange(self, address: Address, request: Request, timeout_s: float) -> Response:
-        # Most commands use gRPC, and would start later for this import.
+        # Import lazily, because most commands use gRPC and this import slows their start.
         import http.client
 
         target = f"{quote(request.path, safe='/:')}?{urlencode(dict(request.query))}"

@@ -123,7 +123,7 @@ class JobCalls(DefinitionCalls):
         return build(Change, self.request("DELETE", job_path(name)) | {"action": "delete"})
 
     def wait_for(self, change: Change | str, *, timeout_s: float | None = None) -> Outcome:
-        """Wait until a change has ended, or for a job's name, until its latest update or run has.
+        """Wait for a change to finish. Given a job's name, wait for its latest update or run.
 
         The wait outlasts outages of the master. Raises TimeoutError, which does not affect the job.
         """
@@ -148,7 +148,7 @@ class JobCalls(DefinitionCalls):
             except Unavailable as error:
                 text = error.message
             else:
-                # A new job of the same name has another prefix.
+                # A different task prefix means that the job was deleted and created again.
                 if (prefix := prefix or job["task_prefix"]) != job["task_prefix"]:
                     break
                 text, code = goal(job)

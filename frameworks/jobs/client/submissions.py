@@ -24,7 +24,7 @@ from mesos_py.model.job_requests import AFTER, LONG_POLL_S
 Indices: TypeAlias = Iterable[int] | int | str | None
 
 _MAX_NUMBER: Final = 10**12 - 1
-# The master limits a query to 4 KB, which must also hold a name.
+# Keeps a query below the master's 4 KB limit, with space left for a name filter.
 _NUMBERS_PER_QUERY: Final = 200
 _OUTAGE_PAUSE_S: Final = 0.5
 # Keeps the watchers of a busy queue from occupying the job scheduler.
@@ -66,7 +66,7 @@ class SubmissionCalls(DefinitionCalls):
 
         def post(**given: object) -> Json:
             if given["dry_run"]:
-                # With a known ID, the reply would be a receipt instead of a plan.
+                # Omit the ID. If it had been used, the reply would be the old receipt, not a plan.
                 given.pop("request_id", None)
             return self._call("POST", "", body=given)
 
@@ -123,7 +123,7 @@ class SubmissionCalls(DefinitionCalls):
         with self._within(self._call_limit_s + (LONG_POLL_S if poll else 0.0)):
             if len(parts) == 1:
                 return self._list(query | parts[0], poll)
-            # An empty page supplies one revision that covers all parts.
+            # The numbers need several queries. Request an empty page to get one revision for all.
             whole = self._list(query | {"from": str(_MAX_NUMBER)}, poll)
             found = {
                 e.number: e for part in parts for e in self._list(query | part, {}).submissions
@@ -148,7 +148,7 @@ class SubmissionCalls(DefinitionCalls):
             page = self._call("GET", "", query | {"from": str(page["next"])})
 
     def submission(self, number: int, *, records: bool = True) -> Submission:
-        """Return the submission that has this number, or whose index has. Raises NotFound."""
+        """Return a submission by its number or the number of any index. Raises NotFound."""
         if not (found := self.submissions([number], records=records).submissions):
             raise NotFound("submission", str(number))
         return found[0]
@@ -217,7 +217,7 @@ class SubmissionCalls(DefinitionCalls):
         return self._act(number, "cancel", indices, grace=grace_s)
 
     def requeue(self, number: int, indices: Indices = None, *, failed: bool = False) -> int:
-        """Run indices again, with `failed` only the unsuccessful ones, and return their count."""
+        """Run indices again, and return their count. `failed` selects only unsuccessful indices."""
         return self._act(number, "requeue", indices, failed=failed)
 
     def signal(self, number: int, signal: str | int, indices: Indices = None) -> int:

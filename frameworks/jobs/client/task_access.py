@@ -31,7 +31,7 @@ def variables(master: str, operator: OperatorClient) -> dict[str, str]:
     """Return the variables for a new submission, which hold no secret of the submitter."""
     authorities = ""
     if (tls := operator.identity.tls()) is not None:
-        # A PEM file can also hold a private key.
+        # Extract only the certificates, because a PEM file can also hold a private key.
         authorities = b"\n".join(re.findall(_CERTIFICATE, tls.ca or b"")).decode() or _SYSTEM
     return {MASTER_VARIABLE: _location(master, operator), CA_VARIABLE: authorities}
 
@@ -47,7 +47,7 @@ def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, 
     if authorities not in ("", _SYSTEM):
         from mesos_py.base import syscalls
 
-        # A task may have no writable directory.
+        # Keep the CA file in memory, because a task may have no writable directory.
         descriptor = syscalls.memfd_create("ca.pem")
         files.callback(os.close, descriptor)
         os.write(descriptor, os.fsencode(f"{authorities}\n"))
@@ -109,6 +109,6 @@ def _standbys(master: str, operator: OperatorClient) -> list[Address]:
         finally:
             await detector.close()
 
-    # The caller's thread may have an event loop.
+    # Use another thread, because asyncio.run fails if the caller's thread runs an event loop.
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(asyncio.run, find()).result()

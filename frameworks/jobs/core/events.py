@@ -31,10 +31,11 @@ _ENDINGS: Final = {
     states.TASK_ERROR: "failed",
     states.TASK_KILLED: "killed",
 }
-# A drain's inverse offer is repeated this often, so that the master soon hears of a new answer.
+# Have the master repeat a drain's inverse offer every second, so that the response can change.
 _DRAIN_FILTERS: Final = Filters(refuse_seconds=1.0)
 _CLOCK_ERROR_S: Final = 0.1
-# It may have been a revocation or a drain, so it must not count as a failure.
+# The status for a kill with an unknown cause. The cause may have been a revocation or a drain, so
+# the kill must not count as a failure.
 _INTERRUPTED: Final = TaskStatus(
     state=states.TASK_KILLED,
     reason=TaskStatus.REASON_AGENT_DISCONNECTED,
@@ -71,7 +72,10 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
 
 
 def _lacks_reason(attempt: Attempt, status: TaskStatus) -> bool:
-    """Return whether a first answer of the master may have overtaken the agent's own update."""
+    """Return whether this is the first report of a failure or kill, and comes from reconciliation.
+
+    The agent's own update, which has the real reason, may still be on its way.
+    """
     return (
         status.reason == TaskStatus.REASON_RECONCILIATION
         and status.state in (states.TASK_FAILED, states.TASK_KILLED)
@@ -144,7 +148,8 @@ def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     paused = status.state == states.TASK_RUNNING and status.pause.paused
     total_s = max(attempt.paused_s, status.pause.total_seconds)
     if attempt.paused and not status.HasField("pause"):
-        # Such as TASK_KILLING or TASK_UNREACHABLE. The pause may have lasted until now.
+        # Statuses such as TASK_KILLING and TASK_UNREACHABLE have no pause information. Assume that
+        # the pause lasted until now.
         total_s += s.now_s - attempt.pause_reported_s
     if (paused, total_s) != (attempt.paused, attempt.paused_s):
         s.wake(job)
@@ -170,7 +175,7 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     if attempt.is_revoked and states.is_preempted(status):
-        attempt.stopping = ""  # The master stopped it, and its status says for whom.
+        attempt.stopping = ""  # Show the master's message, which names the preemptor.
     reported, status = status, _with_cause(s, attempt, status)
     is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
     if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
@@ -202,7 +207,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
 
 
 def _resume_denied(s: State, framework: Framework, count: int) -> None:
-    """End the pause of the next jobs, because the master may accept claims again."""
+    """Wake up to `count` jobs that are backing off after the master denied their claims."""
     denied = (job for job in framework.active_watchers() if job.pace.is_denied)
     paused = (job for job in denied if job.pace.not_before_s > s.now_s)
     for job in heapq.nsmallest(count, paused, key=precedence):
@@ -220,10 +225,11 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         ahead = sum(precedence(each) < own for each in denied)
     job.pace.on_result(result, link.session.cell(), ahead, s.now_s)
     if was_denied and result.launched:
-        # Two for one, so that a long queue wakes quickly once the obstacle is gone.
+        # Each success wakes two more jobs, so that a long queue resumes quickly.
         _resume_denied(s, framework, 2)
     if job.type != BATCH and not result.rejections:
-        # Otherwise all instances would go to the first agent whose refusal expires.
+        # Clear similar refusals on other agents, or all instances would go to the first agent whose
+        # refusal expires.
         job.pace.on_accepted(commit.claimed)
     s.wake(job)
     # A commit that is refused as a whole says nothing about its tasks, unless it is a gang with
@@ -272,7 +278,11 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
 
 
 def _on_revocation(s: State, framework: Framework, asked: AskedBack) -> None:
-    """Note the victims. The offer stays unanswered, so that the master says if it is called off."""
+    """Record a revocation on the attempts that it affects.
+
+    The inverse offer is left unanswered, so that the master rescinds it if the revocation is
+    cancelled.
+    """
     reason = shortened(asked.reason, MAX_MESSAGE)
     for task_id in asked.task_ids:
         job = framework.tasks.get(task_id)
@@ -283,7 +293,7 @@ def _on_revocation(s: State, framework: Framework, asked: AskedBack) -> None:
 
 
 def on_rescind(s: State, framework: Framework, offer_id: str) -> None:
-    """Call off a revocation whose inverse offer is rescinded before the deadline."""
+    """Cancel a revocation whose inverse offer is rescinded before the deadline."""
     for job in (each for each in dict.fromkeys(framework.tasks.values()) if each.vacating):
         for revocation in (each.revocation for each in job.attempts.values() if each.revocation):
             is_early = s.now.wall_s < revocation.deadline_s - _CLOCK_ERROR_S

@@ -95,7 +95,7 @@ class JobScheduler:
         wall_clock.limit_stored_times(self.state)
         self.clock, self.durable, self.default_user = clock, durable, default_user
         self.on_error: Callable[[str, Exception], None] = _reraise
-        # What the master allows, if that is known.
+        # The master's limits on kill grace periods, or None if they are unknown.
         self.grace_limits: GraceLimits | None = None
         self._streams: dict[int, tuple[Framework, Link]] = {}
         self._numbers = itertools.count(1)
@@ -130,7 +130,7 @@ class JobScheduler:
         s = self.state
         self.read_clock()
         if s.rewind.hold and not message.hold:
-            # The waits that follow a restart begin only now.
+            # The hold has ended, so start the timeouts that count from the scheduler's start.
             s.started_s = s.now_s
         s.rewind.hold = message.hold
         repeats.on_rewind(s, message.rewind)
@@ -197,7 +197,7 @@ class JobScheduler:
         if due := list(itertools.islice(s.dirty, JOBS_PER_ROUND)):
             ranks.inherit(s, due)
         for job in sorted(due, key=demand.precedence):
-            # An earlier job may have taken the room for which this one was woken.
+            # An earlier job in this round may have taken the resources that this job was woken for.
             if (waker := s.dirty.pop(job)) is None or _may_fit(job, waker.room):
                 self._run_job(job)
         self._run_timers()
@@ -241,7 +241,8 @@ class JobScheduler:
             s.dirty.pop(job, None)
             s.wake(job, s.now_s + _AFTER_ERROR_S)
         s.journal.seal()
-        # A job that waits itself has no news, and a rollback can close a cycle of such jobs.
+        # Do not wake the dependents of a job that is waiting itself. A rollback can create a cycle
+        # of waiting jobs, which would wake each other forever.
         if job.update is None or job.update.state != "waiting":
             s.dirty.update(s.dependents.pop(job.name, {}))
 
@@ -278,7 +279,7 @@ class JobScheduler:
             s.demand_changed(framework)
             self._update_watch(framework, link)
         elif event.type == Event.REFUSED and event.refused.call == Call.WATCH_CELL:
-            # The next sweep asks again.
+            # The next sweep retries the watch.
             framework.problem, link.room = event.refused.message, None
             link.session.watch_cell(None)
             s.sweep_soon(framework)
@@ -376,7 +377,7 @@ class JobScheduler:
 
     def _jobs_of(self, framework: Framework) -> Iterator[Job]:
         s = self.state
-        # A framework that has just been busy is most likely to have one of the newest jobs.
+        # Search the newest jobs first, because a recently busy framework probably runs one of them.
         newest_first = reversed(s.jobs.values())
         return (job for job in newest_first if s.find_framework(job.current) is framework)
 

@@ -24,7 +24,7 @@ _READ_BYTES: Final = 64 * 1024
 
 def main() -> None:
     """Answer the master until it closes the socket."""
-    # A hung process would not notice that the socket has closed.
+    # Have the kernel end this process with the master, even if it hangs and ignores the socket.
     set_parent_death_signal()
     gc_tuning.settle()
     # The socket stays open during a crash, so that the master does not cut off the traceback.

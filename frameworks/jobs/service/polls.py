@@ -13,13 +13,13 @@ from mesos_py.v1.jobs_pb2 import Input, Output, Response
 # A principal's polls are recomputed at most this often, for about _SLICE_S at a time.
 INTERVAL_S: Final = 0.05
 _SLICE_S: Final = 0.01
-# After a longer computation, the pause is this many times as long.
+# After a slow computation, pause for this multiple of the time that the computation took.
 _PAUSE_FACTOR: Final = 4
 
 
 @dataclass(slots=True)
 class _Group:
-    """Equal polls, which share one computation and the deadline of the first."""
+    """Identical long polls, which share one result and the first poll's deadline."""
 
     forwarded: Input.Forwarded
     ids: set[int]
@@ -58,7 +58,7 @@ class LongPolls:
         """Make a request wait if its client already has `result`, or else return False."""
         if not _is_unchanged(forwarded, result):
             return False
-        # A part of a message would keep the whole round's input in memory.
+        # Copy the request, because a submessage keeps the whole round's input in memory.
         copy = Input.Forwarded.FromString(forwarded.SerializeToString())
         group = _Group(copy, {copy.id}, self._now_s() + LONG_POLL_S, self._changes())
         self._principals.setdefault(copy.principal, _Principal()).groups[poll_key(copy)] = group
@@ -73,7 +73,7 @@ class LongPolls:
                 principal.groups = {key: each for key, each in principal.groups.items() if each.ids}
 
     def finished(self) -> Iterator[Output.Reply]:
-        """Remove the polls that have news or have timed out, and yield their replies."""
+        """Remove the polls that have a new result or have timed out, and yield their replies."""
         for name, principal in list(self._principals.items()):
             if principal.not_before_s <= self._now_s():
                 if principal.groups:
@@ -118,7 +118,7 @@ def response_for(result: object) -> Response:
 
 
 def poll_key(forwarded: Input.Forwarded) -> bytes:
-    """Return what a principal's equal polls have in common."""
+    """Return a key that is equal for identical polls of one principal."""
     rights = bytes((forwarded.unrestricted, forwarded.HasField("principal")))
     scope = forwarded.scope.to_bytes(8)
     return rights + scope + forwarded.request.SerializeToString(deterministic=True)

@@ -15,7 +15,7 @@ from frameworks.jobs.protocol import Json
 from mesos_py.errors import Refused
 
 MAX_TEXT_BYTES: Final = 64 << 10
-# The number of files in one comparison whose lines are compared.
+# The most files in one comparison that get a line-by-line diff.
 MAX_TEXTS: Final = 50
 
 

@@ -17,9 +17,9 @@ from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
 from mesos_py.uploads import packing
 
-# These differ between two checkouts of the same commit.
+# Names that are never packed, because they differ between checkouts of the same commit.
 _ALWAYS_EXCLUDED: Final = (".git", ".hg", ".svn", "__pycache__", ".DS_Store")
-# As in Linux.
+# The limit that Linux sets on following symbolic links.
 _MAX_LINK_DEPTH: Final = 40
 
 
@@ -30,7 +30,7 @@ def scan(job: Json, file: str) -> list[packing.Entry]:
         for field, source in secret_sources(job).items()
         if (inode := _inode(local_path(file, source)))
     }
-    # With the job file among the files, even a change of `instances` would restart every task.
+    # Exclude the job file itself. Otherwise any edit, even of `instances`, restarts every task.
     left_out = {*secrets, _inode(0 if file == "-" else Path(file))} - {None}
     members: dict[str, packing.Entry] = {}
     for entry in parse_entries(job):

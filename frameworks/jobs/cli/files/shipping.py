@@ -61,7 +61,7 @@ class Shipper:
         request = request | {"job": job | {DIGEST_FIELD: archive.digest}, "files_user": user}
         if dry_run:
             return post(**request, dry_run=True)
-        # An unchanged job is sent too, which repairs a master that has lost the upload.
+        # Upload even if the job is unchanged, in case the master has lost its copy.
         upload = PackedUpload(
             archive,
             self._master,
@@ -97,7 +97,7 @@ class Shipper:
             entry["files"] = contents.compare(old, new)
         except MesosPyError as error:
             entry["files_error"] = error.message
-        # A history goes back in time, so only the older archive is needed again.
+        # Close the newer archive. History is compared newest first, so only the older is reused.
         if (done := self._archives.pop(entry["new"], None)) is not None:
             done.file.close()
 

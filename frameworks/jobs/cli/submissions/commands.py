@@ -193,7 +193,7 @@ def _control(
 def _finish(session: Session, found: Sequence[Target], reply: Json, *, waits: bool) -> int:
     code = results.wait(session.client, found, session.wait_timeout_s) if waits else Exit.OK
     if session.as_json:
-        # After a timeout, the master may be away.
+        # Skip the final read after a timeout, because the master may be unreachable.
         if waits and code != Exit.TIMED_OUT:
             reply["submissions"] = list(map(tables.row_of, results.read(session.client, found)))
         display.show_json(reply)

@@ -83,7 +83,7 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
 
 def mention_queue(client: JobClient, jobs: Json) -> None:
     """Say how many active submissions the list of jobs leaves out."""
-    # Without `storage`, the master has not started its job scheduler, and a query would start it.
+    # A reply without `storage` means that the job scheduler is not running. Avoid starting it.
     if "storage" not in jobs or "warning" in jobs:
         return
     listed = {job["name"] for job in jobs["jobs"]}

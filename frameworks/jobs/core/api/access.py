@@ -45,7 +45,7 @@ def is_own(caller: Caller, job: Job) -> bool:
 
 
 def find(s: State, caller: Caller, name: str) -> Job:
-    """Return a job. One that the caller may not see does not exist."""
+    """Return the job with this name. Raises NotFound if it is missing or hidden from the caller."""
     job = s.jobs.get(name)
     if job is None or not may_view(caller, job.current.user):
         if s.rewind.hold:
@@ -83,13 +83,17 @@ def require_launch(s: State, caller: Caller, version: Version) -> None:
 
 
 def _charged_bytes(s: State, job: Job, version: Version) -> int:
-    """Return what a job stores, and what its history and missing instances will add."""
+    """Return the job's stored size, plus an allowance for its history and missing instances."""
     missing = max(0, version.spec.instances - len(job.attempts)) if job.type == SERVICE else 0
     return max(MIN_JOB_BYTES, s.journal.job_bytes[job.id]) + INSTANCE_BYTES * missing
 
 
 def exceeded_limit(s: State, job: Job, version: Version, size: int) -> tuple[str, int] | None:
-    """Return whose limit a job at a version exceeds with `size` more bytes, and that limit."""
+    """Check whether `size` more bytes for a job would exceed a storage limit.
+
+    Return the scope of the exceeded limit, such as "all jobs", and the limit in bytes. Return None
+    if the bytes fit.
+    """
     charged_jobs = (each for each in s.jobs.values() if each is not job and each.is_charged)
     others = {each: _charged_bytes(s, each, each.current) for each in charged_jobs}
     size, owner = size + _charged_bytes(s, job, version), version.owner
@@ -103,7 +107,7 @@ def exceeded_limit(s: State, job: Job, version: Version, size: int) -> tuple[str
 
 
 def require_bytes(s: State, job: Job, version: Version, size: int) -> None:
-    """Require room for a record of `size` bytes."""
+    """Raise TooLarge if another `size` bytes would exceed a storage limit."""
     if (exceeded := exceeded_limit(s, job, version, size)) is not None:
         whose, limit = exceeded
         text = f"{whose} may store {format_size(limit)}; delete jobs that are no longer needed"
@@ -124,15 +128,15 @@ def growth(s: State, job: Job, version: Version) -> int:
 def require_space(
     s: State, job: Job, version: Version, pending: Mapping[Version, int] | None = None
 ) -> None:
-    """Require room for another version, its instances and its framework.
+    """Raise an error if a new version would exceed a limit on storage, labels or frameworks.
 
-    `pending` holds the growth of versions that will be installed with it.
+    `pending` maps the other versions of the same request to the bytes that each will add.
     """
     pending = pending or {}
     if job.versions and _only_scales_down(job.current, version):
         return
     if (stable := job.stable) is not None:
-        # It fills new indices until the update is promoted.
+        # Until the update is promoted, additional instances run the stable version.
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
     promised = sum(pending.values())
     require_bytes(s, job, version, promised + len(store.encode(version)))
@@ -140,7 +144,7 @@ def require_space(
 
 
 def require_queue_space(s: State, submission: Submission, version: Version) -> None:
-    """Require room for another active submission."""
+    """Raise TooLarge if the submission would exceed a storage limit for active submissions."""
     size, used = ledger.charge_for(submission, version) + s.files.growth(version), s.ledger.active
     for whose, total, limit in (
         (submission.payer, used.by_owner[submission.payer], ledger.MAX_OWNER_ACTIVE_BYTES),
@@ -155,7 +159,7 @@ def require_queue_space(s: State, submission: Submission, version: Version) -> N
 
 
 def require_framework(s: State, version: Version, pending: Iterable[Version] = ()) -> None:
-    """Require that the owner has the framework for a version, or may have another."""
+    """Raise TooLarge if the version needs a new framework and its owner already has too many."""
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
         accounts.update(each.account for each in pending)

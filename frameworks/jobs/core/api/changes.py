@@ -47,7 +47,7 @@ def is_current(job: Job, version: Version) -> bool:
     """Return whether a version repeats the job's definition."""
 
     def content(each: Version) -> object:
-        # Ports compare equal even if what discovery shows of them differs.
+        # Port equality ignores the service port and the labels, so compare all fields.
         ports = [astuple(port) for port in each.spec.task.ports]
         keys = "secret_files", "registry_config", "files"
         sources = [each.document.get(key) or None for key in keys]
@@ -79,7 +79,7 @@ def install(
         count = len(job.versions)
         versions.add(s, job, version, cause, caller.principal)
         if count and access.exceeded_limit(s, job, version, len(encode(version))):
-            # A change that is allowed in full storage displaces an old version.
+            # Storage is full, so delete an old version to make space for the new version.
             versions.prune(s, job, count)
     elif job.current.parents != version.parents:
         job.current.gates = version.gates
@@ -97,7 +97,7 @@ def install(
 
 
 def remember(s: State, job: Job, request_id: str, result: list[Any]) -> None:
-    """Store what a request led to, so that a repetition changes nothing."""
+    """Store the result of a request by its ID, so that retrying the request is idempotent."""
     job.requests = dict([*job.requests.items(), (request_id, result)][-MAX_REQUEST_IDS:])
     s.save(job)
 
@@ -151,7 +151,8 @@ def starts_run(s: State, job: Job, new: Version) -> bool:
         return True
     if job.runs[max(job.runs)].state == "succeeded":
         return False
-    # New policies, such as more retries, may help a run that has failed.
+    # The last run did not succeed. Run again if a setting that could help, such as `retries`, has
+    # changed.
     return job.stopped or spec != replace(
         job.spec,
         labels=spec.labels,
@@ -164,9 +165,9 @@ def starts_run(s: State, job: Job, new: Version) -> bool:
 
 
 def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> list[str]:
-    """Return warnings about what installing a version costs, and about what it does not reach.
+    """Return warnings about the side effects of a new version, and about delayed changes.
 
-    Only with `may_run` does the version start or stop runs.
+    If `may_run` is false, installing the version neither starts nor stops runs.
     """
     warnings = volumes.consequences(s, job, new)
     if not job.versions:
@@ -230,7 +231,7 @@ def resume_job(s: State, caller: Caller, job: Job) -> None:
 
 
 def by(what: str, caller: Caller) -> str:
-    """Describe an action together with its principal."""
+    """Append the caller's principal to an action, as in "stopped by alice"."""
     return what if caller.principal is None else f"{what} by {caller.principal}"
 
 

@@ -66,8 +66,9 @@ def version_from(
 def _defaults(body: Mapping[str, Any], old: Version | None, author: str | None) -> dict[str, Any]:
     """Return the role and user for a file that names none.
 
-    A job keeps the ones that it has, so that the result does not depend on who applies the file.
-    The submitter's defaults count for a new owner, and if the owner removes the field.
+    A job keeps its current role and user, so that the result does not depend on who applies the
+    file. The submitter's defaults apply only if the job is new or gets its first owner, or if the
+    owner removes the field.
     """
     given = fields.table("defaults", body.get("defaults", {}), ("role", "user"))
     # Only Marathon's routes can set this key.
@@ -113,7 +114,7 @@ def _registry_config(secrets: Mapping[str, object], spec: JobSpec, stored: str) 
     if not isinstance(auths, dict) or not any(auths.values()):
         reason = 'must be JSON with credentials under "auths"; credential helpers are not supported'
         raise InvalidValue("registry_config", "***", reason)
-    # Other settings of the Docker client must not restart the job when they change.
+    # Store only "auths", so that a change to other Docker settings does not restart the job.
     return json.dumps({"auths": auths}, sort_keys=True)
 
 

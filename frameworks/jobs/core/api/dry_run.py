@@ -13,7 +13,7 @@ from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
 from mesos_py.errors import Unavailable
 
-# Bounds the time of a request. If this many fit, the rest are not tried.
+# A dry run tries to place at most this many instances, to keep the request fast.
 MAX_TRIED: Final = 10_000
 
 
@@ -28,7 +28,10 @@ def replaced(job: Job, version: Version) -> list[Attempt]:
 
 
 def restarts(job: Job, version: Version) -> int:
-    """Count the instances that restart because of a version, and not of an update before it."""
+    """Count the instances that the version would restart.
+
+    Return 0 if an earlier update is already rolling out the same revision.
+    """
     update = job.update
     is_replacing = update is not None and update.state not in ("halted", "cancelled")
     if is_replacing and version.revision == job.current.revision:
@@ -54,9 +57,10 @@ def unknown_attributes(s: State, version: Version) -> list[str]:
 
 
 def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
-    """Count the instances without room once the replaced ones have ended, and give a reason.
+    """Return how many instances of a version would not fit on the cluster, and why.
 
-    Raises Unavailable until the cell state has arrived.
+    The resources of the instances that the version replaces count as free. Raises Unavailable until
+    the cell state has arrived.
     """
     spec, watched = version.spec, s.watch(version, None)
     if watched is None:

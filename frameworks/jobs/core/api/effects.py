@@ -1,4 +1,4 @@
-"""Tell the user when a change takes effect, if running work does not get it."""
+"""Warn about changes to a job that do not apply to its running tasks or active runs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ _FIXED_AT_LAUNCH: Final = {
     "spread": "spread",
     "labels": "labels",
 }
-# The scheduler sends these with its own kills, but the agent knows only those of the launch.
+# New values of these fields apply when the scheduler kills a running task. When the agent kills the
+# task, the agent uses the values from the task's launch.
 _KILL_POLICY: Final = ("kill_signal", "kill_grace_s")
 
 
@@ -39,7 +40,7 @@ def _fate(s: State, job: Job, run: Run, new: Version) -> str:
 
 
 def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[str]:
-    """Return warnings about the work that a new version leaves as it is.
+    """Return warnings about the runs and tasks that will keep their old settings.
 
     `ending` holds the runs that the version stops.
     """
@@ -57,7 +58,7 @@ def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[st
         for each in job.attempts.values()
         if each.revision == new.revision and each.run in following and not each.stopping
     ]
-    # After a rollback, tasks may already have the value that returns.
+    # Compare each task's own settings, because a rollback may restore the value that it has.
     stale = {
         name: sum(getattr(launched, key) != value for launched in staying)
         for name, key in _FIXED_AT_LAUNCH.items()
@@ -84,6 +85,9 @@ def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[st
 
 
 def _changes_only_minimum(job: Job, new: Version) -> bool:
-    """Return whether the minimum that the master reads from the newest task becomes outdated."""
+    """Return whether a service's minimum of ready instances changes while its count does not.
+
+    The master reads this minimum from the newest task, so it sees the change only after a launch.
+    """
     before, after = (max(1, job.instances - e.update.unavailable) for e in (job.spec, new.spec))
     return job.type != BATCH and before != after and job.spec.instances == new.spec.instances

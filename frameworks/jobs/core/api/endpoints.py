@@ -26,7 +26,7 @@ def listing(jobs: Iterable[Job], port: str | None) -> dict[str, Any]:
 
 
 def targets(jobs: Iterable[Job], port: str | None) -> list[dict[str, Any]]:
-    """Return the same endpoints for Prometheus's HTTP service discovery."""
+    """Return the jobs' ready endpoints in the format of Prometheus's HTTP service discovery."""
     return [_target(job, each) for job in jobs for each in listing([job], port)["endpoints"]]
 
 

@@ -10,14 +10,17 @@ from mesos_py.errors import InvalidValue
 
 
 def query_of(query: Mapping[str, str], *keys: str) -> Mapping[str, str]:
-    """Return a query that has no other parameters than `keys`."""
+    """Return the query, after checking that all its parameters are in `keys`."""
     if not keys:
         fields.refuse(query, query, "this route takes no parameters")
     return fields.table("query", dict(query), keys, prefix="")
 
 
 def body_of(body: object, *keys: str) -> Json:
-    """Return a body that has no other fields than `keys` and the common ones, without nulls."""
+    """Validate a request body, and return its non-null fields.
+
+    The allowed fields are `keys`, `if_version` and `request_id`.
+    """
     body = {} if body is None else body
     # Errors must not show the values, which may be misplaced secrets.
     masked = dict.fromkeys(body, "...") if isinstance(body, dict) else "..."

@@ -1,4 +1,4 @@
-"""Check a definition completely without changing anything, so that several can apply together."""
+"""Validate definitions without side effects, so that several jobs can be applied together."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class Proposal(NamedTuple):
 
 
 def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
-    """Return the job of that name if the caller may edit it, or a new one that is not added yet."""
+    """Return the existing job with the spec's name, or a new job that is not stored yet.
+
+    Raises Forbidden if the caller may not edit the existing job.
+    """
     if (job := s.jobs.get(spec.name)) is None:
         job_id = adoption.former_id(s, spec.name, caller.principal)
         while not job_id or job_id in s.journal.job_bytes:
@@ -69,11 +72,11 @@ def check(
     s, existing = scheduler.state, job if job.versions else None
     pending = {each.version: each.growth for each in earlier}
     build = partial(definitions.version_from, body, spec, existing)
-    # An app that the rollback of its group creates again keeps its owner.
+    # If a group rollback recreates a deleted Marathon app, the app gets its former owner.
     former = body["restores"].owner if "restores" in body and not existing else None
     version = build(former or caller.principal, scheduler.default_user)
     if existing and version.owner != job.current.owner and _runs_without_owner(s, job):
-        # Adopting a job restarts it, which an unchanged file must not cause.
+        # Giving the job an owner restarts its tasks, so an unchanged job stays without an owner.
         unowned = build(None, scheduler.default_user)
         version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)

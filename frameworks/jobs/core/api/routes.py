@@ -36,7 +36,7 @@ MAX_REQUEST_IDS: Final = changes.MAX_REQUEST_IDS
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
 _OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))
-# The handler and its own input fields, by method and action.
+# Maps (method, action) to the handler and the body fields that the handler accepts.
 _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "scale"): (changes.scale, ("instances",)),
     ("POST", "restart"): (changes.restart, ()),
@@ -185,7 +185,8 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
             reply | details | {"unplaced": count, "unplaced_reason": reason, "user": version.user}
         )
     reply = _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal))
-    # This takes a write per instance, so it follows the atomic write of the apply.
+    # Confirming adopted instances takes one write each, so do it after the atomic write of the
+    # apply.
     reply["warnings"] += adoption.confirm(s, job)
     return reply | details
 

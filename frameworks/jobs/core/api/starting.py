@@ -78,7 +78,7 @@ def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:
 
 
 def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
-    """Check that an index set of ended indices may run again, and queue those indices."""
+    """Validate and queue a rerun of the ended indices in the index set `chosen`."""
     reruns.check(job, run, chosen)
     if job.is_over and not job.is_as_submitted:
         access.require_bytes(s, job, job.current, 0)
@@ -110,7 +110,7 @@ def _check_run(s: State, job: Job, env: dict[str, str]) -> None:
 
 
 def _apply_overlap(s: State, job: Job, is_backfill: bool) -> list[str]:
-    """Stop the active runs if the schedule says so, and say what happens to them."""
+    """Apply `schedule.overlap` to the active runs, and return warnings about the effect."""
     if not (active := job.active_runs):
         return []
     names = f"run{'s' * (len(active) > 1)} {', '.join(str(run.number) for run in active)}"
@@ -125,7 +125,7 @@ def _apply_overlap(s: State, job: Job, is_backfill: bool) -> list[str]:
 
 
 def _describe_overlap(s: State, job: Job, names: str) -> list[str]:
-    """Say when a new run starts, given the names of the active runs that continue."""
+    """Return warnings about a new run that overlaps the active runs listed in `names`."""
     if job.spec.schedule and job.spec.schedule.overlap == "skip":
         warnings = [f'the new run waits for {names} to end, because schedule.overlap is "skip"']
     else:
@@ -153,7 +153,7 @@ def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> R
         if time_s != inherited_s:
             warnings.append(f"after: the latest results are for {time_text(inherited_s)}")
         elif not parents.obstacles(s, job):
-            # This run takes the place of the one that the parents' results would start.
+            # Mark the parents' results as used, so that they do not trigger a second run.
             parents.mark_used(s, job)
     run = runs.start(s, job, "start", time_s)
     run.needs_parents = bool(job.current.parents) and all(each.is_busy for each in problems)
@@ -171,7 +171,7 @@ def _stored_run(job: Job, given: object) -> Run:
 
 
 def _parse_time(s: State, job: Job, given: object) -> float:
-    """Return the whole seconds of a Unix time, an ISO 8601 time, or a date of the schedule."""
+    """Convert a Unix time, an ISO 8601 time or a date to Unix time in whole seconds."""
     if isinstance(given, str):
         time_s = _parse_text(s, job, given)
     elif isinstance(given, int | float) and not isinstance(given, bool):
@@ -206,7 +206,7 @@ def _zone_of(job: Job) -> tzinfo:
 
 
 def _time_on(job: Job, day: date, given: str) -> float:
-    """Return the one time that a job's schedule has on a day."""
+    """Return the job's scheduled time on a day. Raises InvalidValue unless there is exactly one."""
     days = day, day + timedelta(days=1)
     start_s, end_s = (datetime.combine(each, time(), _zone_of(job)).timestamp() for each in days)
     last_s = nights.last_time_s(job, end_s - 1)

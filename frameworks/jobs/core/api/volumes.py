@@ -37,7 +37,7 @@ def check(s: State, version: Version) -> None:
 
 
 def consequences(s: State, job: Job, new: Version) -> list[str]:
-    """Return warnings about volumes that stay larger than declared, or that the job leaves."""
+    """Return warnings about volumes that stay larger than declared, or are no longer used."""
     volume, warnings = new.spec.task.volume, []
     for volume_id in _declared_ids(new):
         location = volumes.location_of(s, new, volume_id)
@@ -54,7 +54,7 @@ def consequences(s: State, job: Job, new: Version) -> list[str]:
 
 
 def kept(s: State, job: Job) -> list[str]:
-    """Say that the job's declared volumes keep their data, and how to free their disk."""
+    """Return warnings that the job's volumes still hold data, with commands to destroy them."""
     own = (each for each in s.volumes if each.job == job.name and each.size_mb)
     return _limited([_how_to_destroy(each) for each in own if each.owner == job.current.owner])
 

@@ -18,16 +18,17 @@ from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import KillPolicy
 
 MAX_ENDED: Final = 10
-# Per framework. A forgotten task that returns is listed as an orphan.
+# The most stale tasks that each framework remembers. If a forgotten task returns, it is listed as
+# an orphan.
 MAX_STALE: Final = 10_000
 # How long Marathon clients may take to attach their event streams to a restarted scheduler.
 RECONNECT_S: Final = 20.0
-# Keeps a timer that stands for a wall-clock time from spinning.
+# The shortest sleep while waiting for a wall-clock time, which prevents a busy loop.
 _MIN_SLEEP_S: Final = 0.001
 
 
 def is_due(s: State, job: Job, wall_s: float, max_sleep_s: float = math.inf) -> bool:
-    """Return whether a wall-clock time has come. If not, wake the job when it may have.
+    """Return whether a wall-clock time has come. If not, set a timer to wake the job.
 
     `max_sleep_s` bounds how long it takes to notice that the clock was set forward.
     """
@@ -48,7 +49,7 @@ def stop(s: State, job: Job, attempt: Attempt, reason: str) -> None:
 
 
 def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None]) -> None:
-    """Kill the attempts that have drained, and give up those that are lost for too long."""
+    """Kill stopping attempts after their drain time, and give up on attempts lost for too long."""
     for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
         if attempt.lost_s:
             if may_give_up(s, job, attempt):
@@ -56,10 +57,11 @@ def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None])
                 on_given_up(s, job, attempt)
                 s.journal.seal()
         elif attempt.stopped_round == s.round:
-            # The drain time starts when the withdrawal is stored, and so becomes visible.
+            # Wait one round. The drain time starts only when the removal from discovery is stored
+            # and clients can see it.
             s.wake(job)
         elif attempt.is_revoked and (attempt.revocation or attempt.dying):
-            continue  # The master kills it, which records the kill as a preemption.
+            continue  # Leave the kill to the master, which records it as a preemption.
         elif not attempt.kill_sent:
             _kill_when_drained(s, job, attempt)
 
@@ -81,14 +83,15 @@ def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
 
 
 def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:
-    """Choose the signals of the scheduler's own kill, which replace those of the launch."""
+    """Choose the signals with which to kill an attempt. They override the task's kill policy."""
     spec, run = job.version_of(attempt).spec, job.runs.get(attempt.run)
     if run is None or run.end_s or not run.verdict or run.message == Attempt.REQUEUED:
         return ordered_stop(spec.kill_signal)
     if run.verdict == Verdict.RESTART:
         # Another member of the gang was interrupted.
         return ordered_stop(spec.preemption_signal or spec.kill_signal)
-    # A member may have failed because the gang is being preempted. The master tells the agent.
+    # A member may have failed because the gang is being preempted. Pass both signals, because the
+    # master tells the agent whether this is a preemption.
     return ordered_stop(spec.kill_signal, preemption_signal=spec.preemption_signal)
 
 
@@ -130,7 +133,7 @@ def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
 
 
 def _is_cancelled(job: Job, attempt: Attempt) -> bool:
-    """Return whether an attempt belongs to a submission's index that nothing will replace."""
+    """Return whether an attempt belongs to a cancelled submission or a cancelled index."""
     run = job.runs.get(attempt.run)
     if run is None or run.submission is None or run.submission.cancel_s is None:
         return False
@@ -158,7 +161,7 @@ def remove(s: State, job: Job, attempt: Attempt) -> None:
 
 
 def describe(attempt: Attempt, state: str) -> dict[str, Any]:
-    """Return what the API shows of both live and ended tasks."""
+    """Return the API fields that live and ended tasks have in common."""
     return {
         "task_id": attempt.task_id,
         "framework_id": attempt.framework_id,
@@ -181,7 +184,10 @@ def record_end(s: State, job: Job, attempt: Attempt, state: str, code: int | Non
 
 
 def retry(s: State, job: Job, attempt: Attempt, failures: int, delay_s: float = 0.0) -> None:
-    """Let the index of a removed attempt run again. A service needs a record only for failures."""
+    """Schedule a retry for the index of a removed attempt.
+
+    A service refills its indices anyway, so it gets a retry record only after a failure.
+    """
     if (attempt.stopping and not attempt.is_requeued) or not (attempt.run or failures):
         return
     record = Retry(

@@ -14,7 +14,8 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.clock import Now
 from mesos_py.scheduler.retry import RetryPolicy
 
-# The two clocks are not read at the same instant, and NTP slews the wall clock.
+# Smaller jumps are ignored: the wall and monotonic clocks are not read at the same instant, and NTP
+# slews the wall clock.
 _MIN_JUMP_S: Final = 2.0
 
 
@@ -47,10 +48,10 @@ def _shift(s: State, job: Job, jump_s: float) -> None:
 
 
 def limit_stored_times(s: State) -> None:
-    """Bring back the times that a scheduler with a later clock has stored.
+    """Clamp stored times that lie in the future because the previous scheduler's clock was ahead.
 
-    The size of a jump across a restart is unknown, so each wait starts again. The
-    waits of a `Retry` and an `Update` are monotonic, and need no correction.
+    The size of a jump across a restart is unknown, so each wait starts again. The waits of a
+    `Retry` and an `Update` are monotonic, and need no correction.
     """
     latest_s = s.now.wall_s + _MIN_JUMP_S
     for job in s.jobs.values():
@@ -67,12 +68,13 @@ def limit_stored_times(s: State) -> None:
                 run.start_s = min(run.start_s, latest_s)
                 run.end_s = run.end_s and min(run.end_s, latest_s)
                 run.not_before_s = min(run.not_before_s, end_s)
-                # If this clock is the wrong one, a stored end would delete the job too early.
+                # Do not store a clamped end time. If the current clock is wrong, `delete_after`
+                # would later delete the job too early.
                 if run.end_s is None:
                     s.save(job, run)
                     s.journal.seal()
 
 
 def _timed_runs(job: Job) -> list[Run]:
-    """Return the runs whose times decide something. The others are only history."""
+    """Return the runs whose timestamps still affect timeouts, backoffs or `delete_after`."""
     return list(job.runs.values()) if "delete_after" in job.current.document else job.active_runs

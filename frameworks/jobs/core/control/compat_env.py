@@ -14,7 +14,7 @@ _MAX_LABEL: Final = 511
 
 
 def timestamp(wall_s: float) -> str:
-    """Format a time as Marathon does. It also names versions by their time."""
+    """Format a time as Marathon does in timestamps and version names."""
     return datetime.fromtimestamp(wall_s, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
 
 

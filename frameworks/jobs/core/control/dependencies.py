@@ -1,4 +1,4 @@
-"""The conditions of `after`, except those between two batch jobs, which `parents` has.
+"""Dependencies in `after` that involve a service. See `parents` for two batch jobs.
 
 A *gate* is a job of the other kind in `after`. A batch job gates a service's update until its
 current definition has succeeded. A service gates the tasks of a batch job until it is ready, but
@@ -16,12 +16,12 @@ from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.security.authorization.actions import Action
 
-# A change of the ACLs can reveal a parent.
+# How often a waiting job checks again, because an ACL change can make a parent visible.
 _RECHECK_S: Final = 60.0
 
 
 def find_parent(s: State, version: Version, name: str) -> Job | None:
-    """Return a job that the version's owner may view."""
+    """Return the named job, or None if it is missing or hidden from the version's owner."""
     parent = s.jobs.get(name)
     if parent is None or not s.owner_of(version).may(Action.VIEW_FRAMEWORKS, parent.current.user):
         return None
@@ -43,12 +43,12 @@ def gates_of(s: State, version: Version) -> tuple[str, ...]:
 
 
 def obstacle(s: State, job: Job) -> str:
-    """Return what a service still waits for, and wake it when that job changes."""
+    """Return why a service's update must wait, and wake the service when its dependency changes."""
     return _first(s, job, _update_problems(s, job))
 
 
 def hold(s: State, job: Job, run: Run) -> str:
-    """Return the service for which a run's tasks wait, and wake the job when that one changes."""
+    """Return why a run must wait for a service, and wake the job when that service changes."""
     return _first(s, job, _run_problems(s, job, run))
 
 
@@ -110,7 +110,8 @@ def _update_problems(s: State, job: Job) -> Iterator[tuple[str, str]]:
 
 
 def _run_problems(s: State, job: Job, run: Run) -> Iterator[tuple[str, str]]:
-    # A canary that awaits promotion must not cost a nightly backup, or halt an array halfway.
+    # Scheduled runs and runs that have begun do not wait for a service's update. Otherwise an
+    # unpromoted canary could block a nightly backup, or halt an array halfway.
     may_update = run.cause == "schedule" or run.has_begun
     for name in job.current.gates:
         yield name, _service_problem(find_parent(s, job.current, name), may_update=may_update)
@@ -123,7 +124,7 @@ def watch(s: State, job: Job, name: str) -> None:
 
 
 def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
-    """Yield the other visible jobs that have one of the names, or are in such a Marathon group."""
+    """Yield the other visible jobs whose name or enclosing Marathon group is in `names`."""
     prefixes = tuple(f"{each}/" for each in names)
     for name in s.jobs if names else ():
         is_named = name != version.spec.name and f"{name}/".startswith(prefixes)
@@ -159,7 +160,7 @@ def _service_problem(parent: Job | None, *, may_update: bool = False) -> str:
 def _batch_problem(parent: Job) -> str:
     name, result = parent.name, _result(parent)
     is_good = result is not None and result.state == "succeeded"
-    # A job whose scheduled runs overlap is never idle.
+    # Ignore active scheduled runs after a success, because overlapping runs would block forever.
     if active := [run for run in parent.active_runs if not (is_good and run.cause == "schedule")]:
         return f"has not finished run {active[0].number}; see `mesos-py job status {name}`"
     if result is None:

@@ -1,8 +1,8 @@
-"""The condition that `wait_for_dependents` sets for a batch job, and that every backfill has.
+"""Delay a run until dependent jobs finish, for `wait_for_dependents` and for backfills.
 
-The job's run launches its first task only when no job that follows it is at work. In return, those
-jobs ignore a run that has not begun (see `parents`), so that neither side waits for the other.
-Only jobs of the same owner count, because another tenant could otherwise stop the schedule.
+The job's run launches its first task only when no dependent job is busy. In return, the dependent
+jobs ignore a run that has not begun (see `parents`), so that neither side waits for the other. Only
+jobs of the same owner count, because another tenant could otherwise stop the schedule.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 
-# Each round of a job wakes its children, so a parent that watched them would never rest.
+# A parent polls its children instead of watching them. Each round of a parent wakes its children,
+# so watching would make them wake each other forever.
 _POLL_S: Final = 5.0
 _MIN_PATIENCE_S: Final = 600.0
 
@@ -35,7 +36,7 @@ def find(s: State, job: Job) -> list[Job]:
 
 
 def obstacle(s: State, job: Job) -> str:
-    """Return why a run must not begin yet, and look again soon if there is a reason."""
+    """Return which dependent job delays a new run, as a message, and schedule another check."""
     busy = next((each for each in find(s, job) if _is_at_work(s, each)), None)
     if busy is None:
         return ""
@@ -63,6 +64,6 @@ def _can_proceed(s: State, job: Job, run: Run) -> bool:
         return run.has_begun and all(each and each.attempts for each in waited_for)
     patience_s = max(parents.period_s(s, job) / 2, _MIN_PATIENCE_S)
     if dependencies.hold(s, job, run):
-        # A held run counts as making progress, but a service may stay down for good.
+        # Limit the wait, because the service that holds the run may never become ready.
         return min(s.now.wall_s - run.start_s, s.now_s - job.freed_s) < patience_s
     return s.now_s - max(run.progress_s, s.started_s) < patience_s

@@ -53,7 +53,8 @@ def review(s: State, job: Job) -> None:
     for attempt, deadline_s in drained.items():
         _leave_drained_agent(s, job, attempt, deadline_s)
     if drained:
-        # An instance that is stopping elsewhere counts against `surge`, and so holds up the moves.
+        # Include instances on other agents: while they stop, they count against `surge` and delay
+        # the moves.
         _shorten_drain_times(s, job, drained if job.stopped else live, drained)
     if scheduled:
         _shorten_drain_times(s, job, scheduled, scheduled)
@@ -82,7 +83,10 @@ def _follow_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> No
 
 
 def _must_withdraw(s: State, job: Job, attempt: Attempt, deadline_s: float) -> bool:
-    """Return whether only the attempt's drain time is left. If not, wake the job at that time."""
+    """Return whether the attempt must leave discovery now to finish draining by the deadline.
+
+    If that time is still ahead, set a timer to wake the job.
+    """
     drain_s = job.version_of(attempt).spec.drain_s
     if attempt.stopping or attempt.dying or not (attempt.ports or drain_s):
         return False
@@ -95,7 +99,7 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
     if not attempt.ready or _must_withdraw(s, job, attempt, deadline_s):
         attempts.stop(s, job, attempt, DRAINED)
     elif job.type == SYSTEM:
-        # The services on the agent may depend on a system job, such as a proxy, so it goes last.
+        # Stop system jobs last, because services on the agent may depend on one, such as a proxy.
         services = (each for each in s.jobs.values() if each.type == SERVICE)
         if any(a.agent_id == attempt.agent_id for each in services for a in each.attempts.values()):
             s.wake(job, s.now_s + MARGIN_S)
@@ -106,7 +110,11 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
 def _shorten_drain_times(
     s: State, job: Job, affected: Iterable[Attempt], deadlines: dict[Attempt, float]
 ) -> None:
-    """Share half of the time that is left among the instances that have to leave, one by one."""
+    """Cap drain times so that the instances can move one at a time before the first deadline.
+
+    Each instance in `deadlines` gets an equal share of half the remaining time, but at least
+    MAX_LEAD_S.
+    """
     share_s = (min(deadlines.values()) - s.now.wall_s) / (2 * len(deadlines))
     latest_s = s.now_s + max(share_s, MAX_LEAD_S)
     for attempt in affected:
@@ -116,7 +124,7 @@ def _shorten_drain_times(
 
 
 def _follow_revocation(s: State, job: Job, attempt: Attempt) -> None:
-    """Withdraw a victim in time, and list it again if the master calls the revocation off."""
+    """Remove a revoked attempt from discovery, or restore it if the revocation is cancelled."""
     if (revocation := attempt.revocation) is None:
         return
     if s.now_s >= revocation.called_off_s:

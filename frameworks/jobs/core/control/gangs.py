@@ -1,10 +1,10 @@
 """The runs of a gang, whose members start, fail and restart together.
 
-A gang is intact while `Run.next_index` is its size. Otherwise that is 0, and every member is
-stopped. One record thus commits or aborts a launch, although the members take several writes.
+A gang is intact while `Run.next_index` is its size. Otherwise `next_index` is 0, and every member
+is stopped. One record thus commits or aborts a launch, although the members take several writes.
 
-`Run.verdict` holds what follows once the members have ended. `mesos_py.scheduler.gang_verdict` has
-the rule that sets it.
+`Run.verdict` records whether the gang succeeds, fails or restarts once the members have ended.
+`mesos_py.scheduler.gang_verdict` has the rule that sets the verdict.
 """
 
 from __future__ import annotations
@@ -85,7 +85,8 @@ def check_lost(s: State, job: Job) -> None:
     for attempt in job.attempts.values():
         if not attempt.lost_s or (run := run_of(job, attempt)) is None:
             continue
-        # With "never", the other members would hold their resources indefinitely.
+        # Abort even with replace_after = "never", or the other members would hold their resources
+        # indefinitely.
         is_final = attempt.confirmed and job.spec.replace_after_s == math.inf
         if is_final or attempts.may_give_up(s, job, attempt):
             attempt.message = f"{agent_name(attempt.host)} is unreachable"
@@ -114,7 +115,7 @@ def settle(s: State, job: Job, run: Run) -> str:
 
 
 def plan(s: State, job: Job, run: Run, live: int) -> None:
-    """Add the want or the wait of a gang that has to start."""
+    """Add a gang that has to start to `job.wants`, or to `job.waits` if it cannot start yet."""
     if run.next_index or run.verdict == Verdict.FAILED:
         return
     if live:

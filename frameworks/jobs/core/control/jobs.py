@@ -1,4 +1,4 @@
-"""One round of one job, whatever its type, and the end of a job."""
+"""Reconcile, stop and delete jobs of any type."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from frameworks.jobs.core.templates import inputs
 
 
 def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) -> None:
-    """Stop the attempts that the job should not have, and set `job.wants` to those it lacks."""
+    """Stop the job's unwanted attempts, and set `job.wants` to the instances to launch."""
     service_ports.backfill(s, job)
     gangs.check_lost(s, job)
     attempts.tend(s, job, _on_given_up)
@@ -43,7 +43,7 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) 
     if not job.deleting and _has_expired(s, job):
         expire(s, job)
     s.pin_uploads(job)
-    # The end of a submission is derived from its run, so it must be stored first.
+    # Delete the job only after its submission's result is stored, which needs the job's run.
     is_recorded = job.submission is None or job.submission.end_s is not None
     if job.deleting and not job.attempts and is_recorded:
         _delete(s, job)
@@ -60,7 +60,7 @@ def _on_given_up(s: State, job: Job, attempt: Attempt) -> None:
 
 
 def expire(s: State, job: Job) -> None:
-    """Have a job that is over deleted."""
+    """Mark an ended job for deletion."""
     job.deleting = True
     stop(s, job, "expired")
 

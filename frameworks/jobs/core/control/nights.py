@@ -20,14 +20,14 @@ from typing import Final, NamedTuple
 from frameworks.jobs.core.spec.schedule import Cron, Interval
 from frameworks.jobs.core.state.records import Job, Run
 
-# Periods above this fraction of another count as equal, as the lengths of months do.
+# Two periods count as equal if their ratio is at least this, as for months of 28 and 31 days.
 _SAME_PERIOD: Final = 0.85
 _SAMPLED_TIMES: Final = 8
 _MAX_LOOK_BACK_S: Final = 10 * 366 * 86400.0
 
 
 class Result(NamedTuple):
-    """A parent's latest run, and the sources that set the parent's pace."""
+    """A parent's latest run, and the source jobs whose schedules determine when the parent runs."""
 
     job: Job
     run: Run
@@ -54,7 +54,7 @@ class Result(NamedTuple):
         return max(found, default=math.inf)
 
     def nominal_s(self) -> float:
-        """Return the schedule's time for the result's night. A run by hand has a later time."""
+        """Return the last scheduled time at or before `time_s`. The two differ for a manual run."""
         found = (last_time_s(each, self.time_s) for each in self.sources)
         return max((each for each in found if each is not None), default=self.time_s)
 
@@ -97,7 +97,8 @@ def last_time_s(job: Job, until_s: float) -> float | None:
     low, high = int(max(0.0, until_s - _MAX_LOOK_BACK_S)), int(until_s)
     if _next_s(job, low) > until_s:
         return None
-    # A schedule yields only later times, so bisect for the last second that has one in range.
+    # A schedule can only be searched forwards. Bisect for the last second whose next scheduled time
+    # is at most `until_s`.
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (middle, high) if _next_s(job, middle) <= until_s else (low, middle)
@@ -111,7 +112,10 @@ def slowest(sources: Sequence[Job]) -> frozenset[Job]:
 
 
 def leading(results: Sequence[Result]) -> list[Result]:
-    """Return the results of the least frequent parents, oldest first. The last gives the time."""
+    """Return the results of the least frequent parents, oldest first.
+
+    The child's run inherits the time of the last result.
+    """
     longest_s = max(each.period_s for each in results)
     found = (each for each in results if each.period_s >= _SAME_PERIOD * longest_s)
     return sorted(found, key=lambda each: each.time_s)
@@ -126,21 +130,26 @@ def find_stale(results: Sequence[Result]) -> tuple[Result, Result] | None:
                 return old, new
     newest = leaders[-1]
     paced = [each for each in leaders if not _overruns(each)]
-    # Runs by hand belong together if they are close in time, or if their nights are.
+    # Manual runs start off schedule, so a result is behind only if both its actual time and its
+    # nominal time are behind.
     if _first_behind([(each.time_s, each) for each in paced]) and (
         behind := _first_behind([(each.nominal_s(), each) for each in paced])
     ):
         return behind, newest
     for each in results:
         next_s = math.inf if each in leaders else each.next_s(each.time_s)
-        # A more frequent parent has left out a time that precedes the night.
+        # A more frequent parent is behind if it was due again by the newest result's time.
         if next_s <= newest.time_s and next_s <= newest.nominal_s():
             return each, newest
     return None
 
 
 def _first_behind(timed: list[tuple[float, Result]]) -> Result | None:
-    """Return the oldest result if the next runs of the oldest ones would narrow the times."""
+    """Return the oldest result if waiting would bring the results closer together in time.
+
+    Starting with the oldest result, replace each time with that parent's next scheduled time. If
+    the span of the times shrinks at any step, the oldest result is behind. Otherwise return None.
+    """
     timed.sort(key=lambda pair: pair[0])
     times = [time_s for time_s, _ in timed]
     span_s = times[-1] - times[0] if times else 0.0
@@ -152,7 +161,7 @@ def _first_behind(timed: list[tuple[float, Result]]) -> Result | None:
 
 
 def _overruns(result: Result) -> bool:
-    """Return whether a source keeps outlasting its period, so that it can never catch up."""
+    """Return whether a source keeps skipping scheduled times because its runs take too long."""
     recent = (list(each.runs.values())[-4:] for each in result.sources)
     return any(sum(run.state == "skipped" for run in runs) > 1 for runs in recent)
 
@@ -175,7 +184,7 @@ def is_realigned(pairs: Sequence[tuple[Result, Result]]) -> bool:
 
 
 def _failed_before(one: Result, other: Result) -> bool:
-    """Return whether a result ends a failure that had begun before another result's run."""
+    """Return whether `one` is the first success after a failure, and `other` ran in between."""
     earlier = (run for run in one.job.runs.values() if run.number < one.run.number)
     since_s = max((run.start_s for run in earlier if run.state == "succeeded"), default=0.0)
     runs = (run for job in (one.job, *one.sources) for run in job.runs.values())

@@ -17,12 +17,15 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 
-# Stands for the period of a pipeline that is started by hand.
+# The period assumed for a pipeline that has no schedule.
 _UNSCHEDULED_PERIOD_S: Final = 3600.0
 
 
 class Problem(NamedTuple):
-    """Why a parent's result cannot be used, what the user can do, and whether it is only busy."""
+    """Why a parent's result cannot be used, with advice for the user.
+
+    `is_busy` means that the parent is running or about to run.
+    """
 
     parent: str
     what: str
@@ -49,7 +52,10 @@ def obstacles(s: State, job: Job) -> list[Problem]:
 
 
 def _catches_up(s: State, job: Job) -> bool:
-    """Return whether the job's last run mixed two rounds of parents without schedules."""
+    """Return whether the job must run again because it combined results of different nights.
+
+    This applies only to parents without schedules. `nights.is_realigned` has an example.
+    """
     pairs = []
     for result in results(s, job):
         good = [run for run in result.job.runs.values() if run.state == "succeeded"]
@@ -113,7 +119,7 @@ def _waits_for(parent: Job, job: Job, *, is_backfill: bool = False) -> bool:
 
 
 def _is_deferred(job: Job, parent: Job, run: Run) -> bool:
-    """Return whether a parent's run has changed nothing, and cannot begin while the job works."""
+    """Return whether a parent's run has not begun, and has to wait for `job` to finish."""
     if run.has_begun or not _waits_for(parent, job, is_backfill=run.backfill):
         return False
     # A run that has given way to a later one counts as failed, but the failure is out of date.
@@ -127,7 +133,10 @@ def _last_run(job: Job, parent: Job) -> Run | None:
 
 
 def _is_due(s: State, parent: Job) -> bool:
-    """Return whether a job's next round may start a run. After a restart, it can come second."""
+    """Return whether a parent is about to start a run.
+
+    After a scheduler restart, a child can be reconciled before its parent has started a due run.
+    """
     if parent.current.parents and parent in s.dirty and not (parent.stopped or parent.spec.paused):
         return has_new_results(s, parent)
     return (next_s := schedules.next_time_s(parent)) is not None and next_s <= s.now.wall_s
@@ -145,7 +154,7 @@ def _staleness(old: Result, new: Result) -> Problem:
         f"has its result for {time_text(old.time_s)}, "
         f"but job {new.job.name!r} for {time_text(new.time_s)}"
     )
-    # If the older result was made last, the user is repeating its night.
+    # If the run for the earlier night was started later and by hand, the user is repeating it.
     is_repeat = old.run.start_s > new.run.start_s and old.run.cause == "start"
     other, time_s = (new, old.time_s) if is_repeat else (old, new.time_s)
     command = f"mesos-py job start {other.job.name} --scheduled-time {time_text(time_s)}"
@@ -169,7 +178,7 @@ def results(s: State, job: Job) -> list[Result]:
 
 
 def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
-    """Return the jobs without parents that set the pace of `start`, as `job` may view them."""
+    """Return the least frequent root ancestors of `start` that the owner of `job` may view."""
     roots, queue, known = [], [start], {start}
     while queue:
         child = queue.pop()
@@ -199,7 +208,7 @@ def unused_nights(s: State, job: Job) -> list[float]:
         if count < 2 or parent.id not in job.seen:
             continue
         good = [run for run in parent.runs.values() if run.state == "succeeded"][-count:]
-        # A night is identified by the time that follows it.
+        # Keep one result per night. All results of a night have the same next scheduled time.
         times = {result.next_s(t): t for run in good if (t := run.scheduled_s) is not None}
         for each in (result.time_s, *(run.scheduled_s for run in job.runs.values())):
             if each is not None:

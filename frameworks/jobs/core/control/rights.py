@@ -1,4 +1,4 @@
-"""The permissions that launching a version takes."""
+"""Check the permissions needed to launch a version."""
 
 from __future__ import annotations
 

@@ -25,14 +25,15 @@ def same_release(one: Version, other: Version) -> bool:
     """Return whether two versions differ at most by scaling, restarts and their owner."""
     spec, wanted = one.spec, other.spec
     if spec.type == SERVICE and spec.instances != wanted.instances:
-        # Percentages, and Marathon's upgradeStrategy, make these limits follow the count.
+        # Ignore the update limits, because percentages and Marathon's upgradeStrategy derive them
+        # from the instance count.
         limits = {key: getattr(wanted.update, key) for key in ("surge", "unavailable", "canary")}
         spec = replace(spec, instances=wanted.instances, update=replace(spec.update, **limits))
     return spec == wanted and _outside_spec(one) == _outside_spec(other)
 
 
 def _outside_spec(version: Version) -> object:
-    # Ports compare equal even if what discovery shows of them differs.
+    # Port equality ignores the service port and the labels, so compare all fields.
     ports = [astuple(port) for port in version.spec.task.ports]
     secrets = version.secret_env, version.secret_files, version.registry_config
     return ports, secrets, version.role, version.user
@@ -97,7 +98,7 @@ def restored(job: Job, target: Version) -> Version:
     count = count_after(job, target)
     if job.type == SERVICE and count != target.spec.instances:
         document = {**target.document, "instances": count}
-        # The version's volume or labels may not allow that count.
+        # Keep the version's original count if its volume or labels do not allow the new count.
         with contextlib.suppress(InvalidValue):
             parse_job(document)
             return replace(target, document=document)
@@ -105,7 +106,7 @@ def restored(job: Job, target: Version) -> Version:
 
 
 def reject_current(s: State, job: Job, target: Version) -> None:
-    """Keep later rollbacks from returning to the release that the user leaves for `target`."""
+    """Mark the current release as unstable, so that later rollbacks do not return to it."""
     if same_release(job.current, target) or not has_worked(job, target):
         return
     for each in job.versions.values():
@@ -117,7 +118,8 @@ def reject_current(s: State, job: Job, target: Version) -> None:
 def needed(job: Job) -> set[Version | None]:
     """Return the versions on which the next rollback depends."""
     if is_rolled_back(job):
-        # Older releases expire before the rollback does, so a repetition never reaches them.
+        # Repeating the rollback changes nothing, so no older release is needed. Older releases are
+        # pruned before the version that records the rollback.
         return {job.stable}
     target = previous(job)
     return {job.stable, target, target and _count_source(job, target)}

@@ -1,4 +1,4 @@
-"""Compare a service's instances with a version, and stop or want instances within its limits.
+"""Start and stop a service's instances to reach a version, within the update policy's limits.
 
 An instance is *late* if it is still on a drained agent halfway to the deadline. Waiting longer
 would risk an outage, so its successor starts regardless of `surge`, and with the version that is
@@ -27,7 +27,10 @@ HasRoom: TypeAlias = Callable[[State, Job, Version, Slot, Attempt], bool]
 
 
 class Rollout:
-    """One round of one service. `indices` maps each wanted index to its agent, if it has one."""
+    """One round of a service's rollout.
+
+    `indices` maps each wanted index to its agent ID for a system job, and to "" for a service.
+    """
 
     def __init__(self, s: State, job: Job, indices: Mapping[int, str], has_room: HasRoom) -> None:
         self._s, self._job, self._indices, self._has_room = s, job, indices, has_room
@@ -52,7 +55,12 @@ class Rollout:
             self._want(version, self._slot(index), policy.surge + policy.canary)
 
     def converge(self, version: Version, *, replace: bool) -> None:
-        """Fill every index with `version`. With `replace`, also those that run another one."""
+        """Bring the service's instances in line with `version`.
+
+        Request an instance for each empty index, and move the instances that must leave their
+        agents. If `replace` is true, also replace the instances that run a different revision,
+        within the limits of `surge` and `unavailable`.
+        """
         job, groups = self._job, defaultdict(list)
         canary = job.current.revision if version.revision != job.current.revision else None
         for each in self._live:
@@ -67,7 +75,7 @@ class Rollout:
         outdated |= any(each.outdated for each in self._live)
         if not (outdated or job.vacating or any(len(group) > 1 for group in groups.values())):
             return
-        # Nothing is stopped unless the framework is in a position to launch.
+        # Stop no instance unless the framework is able to launch a replacement.
         self._room = self._s.watch(version, job, always=job.vacating)
         if not rights.may_launch(self._s, job, version) or self._room is None:
             return
@@ -107,7 +115,10 @@ class Rollout:
         return others
 
     def _release_canaries(self, revision: int | None) -> None:
-        """Stop drained or outdated canaries unless they serve alone. `canaries` replaces them."""
+        """Stop drained or outdated canaries whose index also has a stable instance.
+
+        The `canaries` method starts their replacements.
+        """
         covered = {a.index for a in self._live if a.revision != revision and a.counts}
         for each in self._live:
             must_go = each.outdated or self._is_drained(each)
@@ -115,7 +126,11 @@ class Rollout:
                 self._stop(each, self._job.current)
 
     def _thin(self, group: list[Attempt], version: Version) -> Attempt | None:
-        """Stop an index's redundant attempts. Return the last one, unless it has a successor."""
+        """Stop the redundant attempts of one index.
+
+        Keep the best attempt. Until that attempt is stable, also keep a ready predecessor. Return
+        the best attempt if it is the only one left, or None while the handover is in progress.
+        """
         if len(group) == 1:
             return group[0]
 
@@ -183,7 +198,8 @@ class Rollout:
         self, version: Version, slot: Slot, attempt: Attempt, available: int
     ) -> bool:
         """Return whether to stop an instance that has to move, before its successor starts."""
-        # A drain need not wait for room if others still serve, or if no room could help.
+        # On a drained agent, stop without waiting for capacity elsewhere if other instances still
+        # serve, or if this instance cannot move anyway.
         if self._is_drained(attempt) and (available > 1 or not is_movable(self._job)):
             return True
         return self._has_room(self._s, self._job, version, slot, attempt)
@@ -231,7 +247,10 @@ class Rollout:
         return drain_deadline_s(self._room.view.agents.get(attempt.agent_id)) < math.inf
 
     def _down_s(self, attempt: Attempt) -> float:
-        """Return when an attempt's maintenance starts, or -inf if any other agent is better."""
+        """Return when maintenance starts on the attempt's agent.
+
+        Return -inf if a drain or revocation forces the attempt to leave, and inf if it can stay.
+        """
         if self._is_drained(attempt):
             return -math.inf
         if self._room is None or not is_movable(self._job):

@@ -22,10 +22,10 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 MAX_RUNS: Final = 20
 MAX_ACTIVE_RUNS: Final = 10
-# No further index starts while this many wait for a retry, which bounds their records.
+# No new index starts while this many indices wait for a retry. This limits the retry records.
 MAX_RETRYING: Final = 1000
 MAX_FAILED_RANGES: Final = 1000
-# An agent has killed a task by this long after its time limit and grace period.
+# The time after a task's timeout and grace period by which its agent has surely killed it.
 _AGENT_KILL_S: Final = 60.0
 
 
@@ -44,7 +44,10 @@ def add(s: State, job: Job, state: str, cause: str) -> Run:
 
 
 def pass_over(s: State, job: Job, state: str, time_s: float, reason: str, count: int = 1) -> None:
-    """Record times without a run. Consecutive ones share a record, so they displace no history."""
+    """Record `count` scheduled times that were missed or skipped.
+
+    Consecutive times share one record, so that they do not push real runs out of the history.
+    """
     run = next(reversed(job.runs.values()), None)
     if run is None or run.state != state:
         run = add(s, job, state, "schedule" if job.spec.schedule else "after")
@@ -67,7 +70,7 @@ def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
     """End a run. The next round stops its remaining attempts."""
     run.state, run.end_s, run.message = state, s.now.wall_s, message or run.message
     if state != "succeeded" and run.succeeded and not job.versions[run.version].spec.task.gang:
-        # A later rerun must be able to tell these indices from the ones that succeeded.
+        # Mark unfinished indices as cancelled, so that a rerun does not take them for successes.
         run.cancelled = index_sets.pack(index_sets.unpack(run.cancelled) | under_way(job, run))
     if state == "succeeded":
         job.last_success_s = s.now.wall_s
@@ -107,7 +110,7 @@ def _failure_limit(job: Job, run: Run) -> str:
 
 
 def reconcile(s: State, job: Job) -> None:
-    """Stop what is left of ended runs, and add the wants and waits of the others."""
+    """Stop the remaining tasks of ended runs, and fill `job.wants` and `job.waits` for the rest."""
     active = {run.number: run for run in job.active_runs}
     leftovers = [each for each in job.attempts.values() if each.run not in active]
     for attempt in leftovers:
@@ -149,7 +152,7 @@ def _predecessor(s: State, job: Job, run: Run, leftovers: list[Attempt]) -> str:
 
 
 def withhold(job: Job, run: Run, reason: str, cause: str = "dependency") -> None:
-    """Turn the run's want into a wait. Its running tasks continue."""
+    """Keep a run from launching tasks, and record the reason. Its running tasks continue."""
     run.held = True
     for want in [each for each in job.wants if each.run is run]:
         job.wants.remove(want)
@@ -174,7 +177,8 @@ def _kill_overdue(s: State, job: Job) -> None:
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue
-        # A task that outlives its agent's limit shows that the master's clock is ahead.
+        # The agent would have killed a task that is this overdue, so the master's clock must be
+        # ahead. Leave the task running.
         grace_s = job.versions.get(each.version, job.current).spec.kill_grace_s
         if s.now.wall_s > each.overdue_s + grace_s + _AGENT_KILL_S:
             continue

@@ -1,13 +1,13 @@
 """Scale a service down without stopping instances that it needs to stay ready.
 
 Suppose that a service goes from 2 instances to 1 while index 0 keeps crashing. A Marathon app has
-no use for indices, so its two instances trade them, and the one that serves remains. Any other
-instance may have taken its identity from its index. Index 1 therefore keeps running as a stand-in
-until index 0 is ready.
+no use for indices, so its two instances swap indices, and the one that serves remains. In any other
+job, an instance may derive its identity from its index. Index 1 therefore keeps running as a
+stand-in until index 0 is ready.
 
 Suppose instead that one file lowers the count from 6 to 2 and also changes the command. If that
 command is broken, the rollback needs all 6 instances again. Indices 2 to 5 therefore keep running
-as *reserves* until the new version is stable, or until it needs their room.
+as *reserves* until the new version is stable, or until it needs their resources.
 """
 
 from __future__ import annotations
@@ -23,10 +23,11 @@ from frameworks.jobs.core.state.records import Attempt, Job, Version, Want
 from frameworks.jobs.core.state.room import drain_deadline_s
 from frameworks.jobs.core.state.state import State
 
-# Returns the first of the given attempts to stop, if their ends would make room for a want.
+# Returns which of the given attempts to stop first to free resources for a waiting instance.
 FindBlocker: TypeAlias = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
 
-# How long an instance waits before a reserve yields. Resources take a moment to show as free.
+# How long a new instance waits before a reserve is stopped for it. Freed resources take a moment to
+# appear in the cell state.
 _ROOM_WAIT_S: Final = 3.0
 
 
@@ -65,8 +66,11 @@ def _reserves(job: Job) -> list[Attempt]:
 
 
 def _stable_surplus(job: Job, new: Version, limit: int) -> list[Attempt]:
-    """Return the ready stable instances from a new version's count up to `limit`, highest first."""
-    # A version without instances can never prove itself.
+    """Return the ready instances of the stable version that exceed the count of `new`.
+
+    Only indices below `limit` are included, and the highest index comes first.
+    """
+    # A version with zero instances never becomes stable, so keep no reserves for it.
     if (stable := job.stable) is None or stable.revision == new.revision or not new.spec.instances:
         return []
     ready = (a for a in job.attempts.values() if a.ready and a.revision == stable.revision)
@@ -91,7 +95,7 @@ def _staying(
         return reserves
     if any(each.stopping and not each.lost_s for each in job.attempts.values()):
         return reserves
-    # The room of a task that has just ended is tried first.
+    # Wait before stopping a reserve, because a task that just ended may have freed enough.
     if s.now_s < (due_s := max(job.starved_s, job.freed_s) + _ROOM_WAIT_S):
         s.wake(job, due_s)
         return reserves
@@ -103,7 +107,8 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
     """Return the indices beyond a definition's count that must keep serving for now."""
     count, live = spec.instances, job.attempts.values()
     placed = {each.index for each in live} | {each.index for each in job.retries.values()}
-    # A stand-in may occupy the only room for a missing index, so it yields within `unavailable`.
+    # A stand-in may hold the only resources on which a missing index could run, so keep up to
+    # `unavailable` fewer instances ready.
     missing = sum(index not in placed for index in range(count))
     needed = max(min(1, count), count - min(missing, spec.update.unavailable))
     ready = {each.index for each in live if each.ready}
@@ -140,7 +145,7 @@ def _by_health(job: Job, count: int) -> list[int]:
 
 
 def swap_indices(s: State, job: Job, pairs: Mapping[int, int]) -> None:
-    """Exchange the attempts of each high index with those of a low one, which loses its backoff."""
+    """Swap the attempts of each pair of high and low indices, and clear the low index's backoff."""
     groups = defaultdict(list)
     for attempt in job.attempts.values():
         groups[attempt.index].append(attempt)

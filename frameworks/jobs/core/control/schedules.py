@@ -15,7 +15,7 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from mesos_py.config.types import duration_text
 
-# A schedule waits for a clock that is behind by less than this.
+# If the clock is set back by less than this, the cursor stays and the clock catches up.
 _WAIT_OUT_S: Final = 60.0
 # As in cron, a larger change means that the earlier clock was simply wrong.
 _CORRECTION_S: Final = 3 * 3600.0
@@ -34,7 +34,10 @@ def next_time_s(job: Job) -> float | None:
 
 
 def _times_that_ran(job: Job, *, premature: bool) -> set[float]:
-    """Return the times after the cursor that have had a run, with or without the premature ones."""
+    """Return the scheduled times after the cursor that already have a run.
+
+    Runs that started while the clock was wrongly ahead count only if `premature` is true.
+    """
     return {
         run.scheduled_s
         for run in job.runs.values()
@@ -48,8 +51,8 @@ def follow_clock(s: State, job: Job, schedule: Schedule) -> None:
     now_s = s.now.wall_s
     if job.scheduled_until_s > now_s + _WAIT_OUT_S:
         _rewind(s, job, schedule)
-    # A premature time runs again only when the clock reaches it by ticking. A clock that jumps
-    # there was wrong in between, and the run was not premature after all.
+    # A time that ran prematurely runs again only if the clock reaches it normally. If the clock
+    # jumps forward to that time, then setting it back was the mistake, and the run was on time.
     ticked = job.awaited_s is not None
     if passed := [each for each in _times_that_ran(job, premature=not ticked) if each <= now_s]:
         job.scheduled_until_s = max(passed)
@@ -69,13 +72,13 @@ def _rewind(s: State, job: Job, schedule: Schedule) -> None:
         and times.start_s is None
         and job.schedule_set_s > now_s + min(times.every_s, _CORRECTION_S)
     ):
-        # The times count from an apply that is now in the future. Moving by whole periods keeps
-        # their phase, and the number that `count` has left.
+        # The interval starts at the time of the apply, which is now in the future. Shift it by
+        # whole periods, to preserve the phase and the number of remaining runs.
         shift_s = math.ceil(back_s / times.every_s) * times.every_s
         job.schedule_set_s -= shift_s
         job.scheduled_until_s -= shift_s
     else:
-        # A time may have come between the jump and this round, which noticed it.
+        # Go back to the moment of the jump, in case a run has become due since then.
         unnoticed_s = s.now_s - s.clock_set_s
         job.scheduled_until_s = now_s - (unnoticed_s if unnoticed_s < _WAIT_OUT_S else 0.0)
     job.awaited_s = None

@@ -13,7 +13,11 @@ RANGE: Final = range(10_000, 65_536)
 
 
 def assign(s: State, job: Job, version: Version) -> list[int]:
-    """Return a number for each port: its own, the one that its position had, or an unused one."""
+    """Return the service port for each of the version's ports.
+
+    Prefer the number in the definition, then the number at the same position in the current
+    version, and then an unused number.
+    """
     named = _named(version)
     before = job.current.service_ports if job.versions else []
     kept = {position: each for position, each in enumerate(before) if each not in named}
@@ -48,7 +52,7 @@ def _only_bound(version: Version) -> set[int]:
 
 
 def _holders(job: Job) -> set[Version]:
-    # A failed update returns to the stable version, which needs its numbers again.
+    # A failed update returns to the stable version, which needs its service ports again.
     may_return = job.update is not None and job.update.state != "complete"
     return {job.current, (may_return and job.stable) or job.current} if job.versions else set()
 
@@ -59,14 +63,14 @@ def _unused(s: State, named: list[int]) -> Iterator[int]:
 
 
 def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ()) -> list[str]:
-    """Refuse a new number that another owner's job has, and warn about other shared numbers.
+    """Refuse a new service port that another owner uses, and warn about other shared ports.
 
     `pending` holds the versions that will be installed together with this one. Raises Conflict.
     """
     if not (wanted := _labelled(version).union(_named(version)) - {0}):
         return []
     own, bound = () if job.deleting else _holders(job), _only_bound(version)
-    # Earlier releases accepted shared numbers, and such a job must stay editable.
+    # Allow the ports that the job already has, because earlier releases accepted duplicates.
     kept = {number for each in own for number in _held(each) - (_only_bound(each) - bound)}
     jobs = (each for each in s.jobs.values() if each is not job and not each.deleting)
     shared: set[int] = set()
@@ -84,7 +88,7 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
 
 
 def backfill(s: State, job: Job) -> None:
-    """Assign the numbers that records of format 1 lack."""
+    """Assign service ports to versions that were stored in format 1, which had none."""
     for version in reversed(job.versions.values()):
         if version.document.get("ports") and not version.service_ports:
             version.service_ports = assign(s, job, version)

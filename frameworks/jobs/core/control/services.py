@@ -15,7 +15,7 @@ from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.scheduler.outcomes import is_fault, is_maintenance
 from mesos_py.v1.types_pb2 import TaskStatus
 
-# An instance that has been ready for this long starts again with the first backoff.
+# An instance's restart backoff is reset once the instance has been ready for this long.
 RESET_BACKOFF_S: Final = 60.0
 
 
@@ -139,7 +139,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         update.finished.add(attempt.index)
     elif update.active:
         update.failures += 1
-        # A rollback keeps the reason that led to it, until it fails itself.
+        # During a rollback, keep the original failure's message unless the rollback fails too.
         if update.state != "rolling_back" or update.failures >= job.spec.update.failures:
             update.message = attempt.message
         s.save(job, update)

@@ -13,7 +13,8 @@ from frameworks.jobs.core.state.records import Job, Run, Version, Wait
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 
-# How long finished indices are worth waiting for on a busy cluster, however short the period is.
+# A run with successful indices is not stuck until it has made no progress for this long, even if
+# its schedule has a short period. The cluster may only be busy.
 _MIN_PATIENCE_S: Final = 600.0
 
 
@@ -23,7 +24,7 @@ def _is_outdated(job: Job, run: Run, version: Version) -> bool:
 
 
 def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
-    """Return whether a run of an older version starts again with this one, which loses no work."""
+    """Return whether `version` replaces an outdated run that has no tasks and no successes yet."""
     # Applying a job without a trigger replaces its runs at once, and a paused job starts none.
     if version.spec.paused or not version.has_trigger:
         return False
@@ -58,7 +59,7 @@ def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
 
 
 def give_way(s: State, job: Job, run: Run) -> float:
-    """End a run in favour of the next one, and return its place in the owner's queue."""
+    """End a stuck run so that the next run can start. Return when the stuck run was queued."""
     if s.rewind.holds(job.id, run.number):
         runs.end(s, job, run, "stopped", UNKNOWN_RESULT)
         return run.queued_s or run.start_s
@@ -71,7 +72,7 @@ def give_way(s: State, job: Job, run: Run) -> float:
 
 
 def advice(job: Job) -> list[Wait]:
-    """Say how to free a schedule whose latest time was skipped for a run that is still active."""
+    """Return advice for the user if an active run has caused the schedule to skip a time."""
     active, latest = job.active_runs, next(reversed(job.runs.values()), None)
     if not (job.spec.schedule and active and latest and latest.state == "skipped"):
         return []
@@ -84,7 +85,7 @@ def advice(job: Job) -> list[Wait]:
 
 
 def backlog(job: Job, run: Run) -> Wait:
-    """Say how to free a dependent job whose run has outlasted its parents' next runs."""
+    """Return advice for the user when a long run keeps a job from using newer parent results."""
     advice = f"if it hangs, use `mesos-py job stop {job.name}` and `mesos-py job start {job.name}`"
     return Wait(0, [], f"after: newer results wait for run {run.number} to end; {advice}")
 

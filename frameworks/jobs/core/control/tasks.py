@@ -30,7 +30,10 @@ from mesos_py.v1.types_pb2 import Image, Secret, TaskInfo, TaskProcess
 
 
 def template_of(version: Version) -> TaskInfo:
-    """Build what all tasks of a version share, except plain variables. Raises InvalidValue."""
+    """Build the TaskInfo that a version's tasks share, without their non-secret variables.
+
+    Raises InvalidValue.
+    """
     spec, task = version.spec, version.spec.task
     info = command_task(
         spec.name,
@@ -90,7 +93,7 @@ def _process(given: Process, version: Version) -> TaskProcess:
         process.timeout.nanoseconds = round(given.timeout_s * 1e9)
     if given.image is not None:
         if (container := version.spec.task.container) is not None:
-            process.image.CopyFrom(container.mesos.image)  # for force_pull
+            process.image.CopyFrom(container.mesos.image)  # inherits force_pull
         process.image.type, process.image.docker.name = Image.DOCKER, given.image
         _add_login(process.image, version)
     return process
@@ -103,9 +106,9 @@ def _add_login(image: Image, version: Version) -> None:
 
 
 def template_for(job: Job, want: Want) -> TaskInfo:
-    """Build the template of a want's tasks, with the facts by which the master schedules them.
+    """Build the TaskInfo template for a want, including scheduling labels such as the priority.
 
-    These facts come from the job's newest definition, whichever version the tasks run.
+    The labels come from the job's newest definition, even if the tasks run an older version.
     """
     info, spec, run = template_of(want.version), job.spec, want.run
     labels = UnitLabels(job.name, priority=spec.priority, pausable=job.is_pausable(want.version))
@@ -115,7 +118,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     elif run is not None and want.version.spec.task.gang:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     if job.inherited:
-        # With tasks that rank below their needs, two such jobs would keep preempting each other.
+        # Give the tasks the inherited rank too. If running tasks ranked below waiting tasks, two
+        # jobs with inherited ranks would keep preempting each other.
         labels = labels._replace(service=job.name, priority=job.inherited.priority, pausable=False)
     labels.add_to(info)
     if want.endpoints:

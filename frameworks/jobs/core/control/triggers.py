@@ -21,9 +21,10 @@ from mesos_py.config.types import duration_text
 
 __all__ = ["CONFIRM_S", "fire", "next_time_s"]
 
-# After a restart, an active run may turn out to have finished. Overlap waits this long to learn it.
+# How long after a restart to wait for task statuses before applying `schedule.overlap`. A run that
+# is stored as active may have finished in the meantime.
 CONFIRM_S: Final = 30.0
-# A schedule follows the wall clock, which can be set forward.
+# How often a waiting schedule checks whether the wall clock was set forward.
 _CLOCK_CHECK_S: Final = 30.0
 # Beyond this many rounds of counting, the number of missed times is estimated.
 _MAX_COUNTING_ROUNDS: Final = 10
@@ -48,7 +49,7 @@ def fire(s: State, job: Job) -> None:
 
 
 def _review_gates(s: State, job: Job) -> None:
-    """Follow the types of the jobs in `after`, which may have been applied after this job."""
+    """Recompute the job's gates, because a job in `after` may have been created since the apply."""
     version = job.current
     if (gates := dependencies.gates_of(s, version)) == tuple(version.gates):
         return
@@ -120,7 +121,10 @@ def _on_schedule(s: State, job: Job, schedule: Schedule) -> None:
 
 
 def _leap(s: State, job: Job, count: int, span_s: float) -> None:
-    """Pass most of a gap of years at once, given that `count` times take `span_s`."""
+    """Skip most of a very long gap in the schedule, and estimate the number of missed times.
+
+    The estimate assumes `count` scheduled times in every `span_s` seconds.
+    """
     until_s = s.now.wall_s - span_s
     if (rounds := (until_s - job.scheduled_until_s) / span_s) > _MAX_COUNTING_ROUNDS:
         job.scheduled_until_s = until_s
@@ -148,6 +152,6 @@ def _stuck_runs(s: State, job: Job, schedule: Schedule) -> list[Run]:
     found = [run for run in active if stuck.is_stuck(s, job, run, nights.period_s(job))]
     if schedule.overlap == "allow":
         return found[:1] if len(active) >= runs.MAX_ACTIVE_RUNS else []
-    # The later runs only wait behind the first.
+    # Later runs wait for the first run, so all runs are stuck if the first is.
     is_blocked = found[:1] == active[:1] and not any(job.has_tasks(run) for run in active)
     return active if is_blocked else []

@@ -14,7 +14,7 @@ from mesos_py.config.types import duration_text
 
 
 def begin(s: State, job: Job, *, fresh: bool, is_rollback: bool) -> None:
-    """Supersede any update with one to the current version."""
+    """Start an update to the job's current version, replacing any earlier update."""
     fresh |= job.update is None or (job.update.fresh and not job.update.promoted)
     update = Update(job.current.number, "waiting", s.now.wall_s, fresh=fresh)
     update.first_version, stable = update.version, job.stable

@@ -1,8 +1,8 @@
-"""Keep the place of a service's instance while the instance restarts or is updated.
+"""Reserve the resources of a service's instance while the instance restarts or is updated.
 
-A vacancy is declared as a need of the service, so that the master books the place. The master hears
-of that need only after the task has ended, so the framework's own batch jobs also leave the agent
-alone for a moment.
+The vacancy is declared as a need, so that the master books the resources for the service. The
+master receives that need only after the task has ended, so the framework's own batch jobs also
+avoid the agent briefly.
 """
 
 from __future__ import annotations
@@ -13,12 +13,13 @@ from frameworks.jobs.core.state.framework import Vacancy
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 
-# An instance with a longer backoff keeps crashing, and would leave its resources idle.
+# How long a vacancy lasts. An instance with a longer backoff is in a crash loop, and reserving its
+# resources would leave them idle.
 KEEP_S: Final = 3.0
 
 
 def keep_place(s: State, job: Job, attempt: Attempt) -> None:
-    """Keep what an ended instance has freed, if another is about to start."""
+    """Reserve the resources of an ended instance if its replacement is about to start."""
     retry = job.retries.get((0, attempt.revision, attempt.index))
     restarts = retry is not None and 0 < retry.delay_s < KEEP_S
     updates = bool(attempt.stopping) and job.update is not None and job.update.active

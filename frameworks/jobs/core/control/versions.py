@@ -14,7 +14,7 @@ _MIN_GAP_S: Final = 0.002
 
 
 def add(s: State, job: Job, version: Version, cause: str, author: str | None) -> None:
-    """Make a new object the job's current version. Revision 0 stands for a new revision."""
+    """Add `version` as the job's current version. If its revision is 0, assign a new revision."""
     version.number = job.current.number + 1 if job.versions else 1
     version.revision = version.revision or version.number
     version.time_s = max(s.now.wall_s, job.current.time_s + _MIN_GAP_S if job.versions else 0)
@@ -37,8 +37,9 @@ def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
     unused = [each for each in job.versions.values() if each not in kept]
-    # Without its predecessor, the rollback of a restart would look like that of a release.
+    # Prune a rollback that only undid a restart before the version that precedes it. Without that
+    # version, it would be mistaken for a rollback to another release.
     unused.sort(key=lambda each: each.number - 1.5 * rollbacks.stays_in_release(job, each))
-    # The cap keeps the write small.
+    # Delete only a few versions at a time, to keep the registry write small.
     for version in unused[: min(excess, MAX_VERSIONS)]:
         s.erase(job, job.versions.pop(version.number))

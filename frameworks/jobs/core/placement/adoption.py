@@ -24,7 +24,7 @@ from mesos_py.model.task_units import GANG_LABEL
 from mesos_py.v1.jobs_pb2 import Input
 from mesos_py.v1.types_pb2 import FrameworkInfo
 
-# As `State.new_task_id` builds it: the job's name and ID, the run, the index and a nonce.
+# The format of `State.new_task_id`: job name, job ID, run, index and nonce.
 _TASK_ID: Final = re.compile(r".+\.([0-9a-f]{8})\.([0-9]{1,12})\.([0-9]{1,12})\.[0-9a-f]+")
 _NAMED_PORT: Final = re.compile(r"([^,=]+)=([0-9]{1,5})")
 _MAX_PORTS: Final = 1000
@@ -88,7 +88,7 @@ def _owner(s: State, orphan: Orphan) -> str | None:
 
 
 def orphans_of(s: State, job: Job) -> list[Orphan]:
-    """Return the job's running orphans. Taking a job's name gives no claim to another's tasks."""
+    """Return the running orphans that have the job's name and belong to the job's owner."""
     if job.name not in s.rewind.orphans:
         return []
     owners = {each.owner for each in job.versions.values()}
@@ -96,7 +96,10 @@ def orphans_of(s: State, job: Job) -> list[Orphan]:
 
 
 def former_id(s: State, name: str, owner: str | None) -> str:
-    """Return the ID that a lost service had, by which `job logs` finds its tasks, or ""."""
+    """Return the job ID in the orphans of a service that the registry has lost, or "".
+
+    Reusing this ID lets `job logs` find the service's tasks.
+    """
     own = (each for each in _named(s, name) if not each.run and _owner(s, each) == owner)
     return next((each.job_id for each in own), "")
 
@@ -177,7 +180,8 @@ def _as_instance(s: State, job: Job, orphan: Orphan) -> Attempt | None:
         return None
     if (version := _version_of(job, orphan)) is not None:
         return _attempt(orphan, version, index)
-    # The instance counts as up to date, because a rollout would undo the lost update.
+    # The orphan may run an update that the restore lost. Treat it as up to date, because replacing
+    # it would undo that update.
     attempt = _attempt(orphan, job.current, index)
     attempt.version = UNKNOWN_VERSION
     return attempt
@@ -188,7 +192,7 @@ def _version_of(job: Job, orphan: Orphan) -> Version | None:
     is_settled = job.update is None or job.update.state in ("complete", "rolled_back")
     if orphan.job_id != job.id or (is_settled and orphan.revision != job.current.revision):
         return None
-    # A version from after the rewind can repeat the number of a lost one.
+    # Check the time too, because a version created after the rewind can reuse a lost revision.
     same = (each for each in reversed(job.versions.values()) if each.revision == orphan.revision)
     return next((each for each in same if each.time_s <= orphan.start_s), None)
 

@@ -42,8 +42,8 @@ MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
 # A gang's commit cannot be split, and must fit in one message of 32 MiB.
 MAX_GANG_BYTES: Final = 28 * 1024 * 1024
 _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
-# A blocked job tries anyway after this long, and then whenever its wait has doubled. That bounds
-# the harm of a need that does not describe the job exactly.
+# A blocked job tries to commit anyway after this long, and again whenever its waiting time has
+# doubled. The master may be blocking the job only because its declared need is inexact.
 FIRST_PROBE_S: Final = 300.0
 
 # The number of instances that each agent may take, or None for any agent with room.
@@ -80,7 +80,7 @@ def place(s: State, job: Job) -> None:
 
 
 def _wake_after_maintenance(s: State, job: Job, want: Want, room: Room) -> None:
-    """Try again when maintenance that excludes the want ends. The cell state does not change."""
+    """Wake the job when maintenance that blocks it ends, because no cell update signals that."""
     now_s, limit_s = s.now.wall_s, want.version.spec.hard_limit_s
     ends = (each.end_s for each in room.maintenance if each.excludes(now_s, limit_s))
     attempts.is_due(s, job, min(ends, default=math.inf))
@@ -104,7 +104,7 @@ def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:
 
 
 def on_blocked(s: State, job: Job) -> None:
-    """Set the time at which a blocked job tries anyway, unless it is set."""
+    """Schedule a blocked job's next trial commit, unless one is already scheduled."""
     if job.pace.probe_s == math.inf:
         job.pace.probe_s = s.now_s + max(FIRST_PROBE_S, s.now_s - job.starved_s)
     s.wake(job, job.pace.probe_s)
@@ -118,11 +118,12 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
         return False
     if want.run is not None and framework.kept_agents(s.now_s):
         s.wake(job, s.now_s + AGAIN_S)
-        # At a quota, a launch on any agent would take the vacancy.
+        # The role may be at its quota. A batch task on any agent would then use the quota that the
+        # restarting service needs.
         if job.pace.window < MAX_CLAIMS:
             return False
     if want.run is not None and job.pace.is_held_up:
-        # After a failover, services must be the first to find that the master accepts claims.
+        # After a failover, let services retry before batch jobs, so that they get resources first.
         watchers = framework.active_watchers()
         services = (each for each in watchers if each.type != BATCH and each.pace.is_held_up)
         if any(s.now_s < each.pace.not_before_s for each in services):
@@ -187,7 +188,10 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
 def _choices(
     want: Want, placer: Placer, scopes: list[_Scope], limit: int
 ) -> Iterator[tuple[Slot, CellAgent]]:
-    """Remove up to `limit` slots from a want. The caller must take each agent before the next."""
+    """Yield up to `limit` slots with their chosen agents, and remove those slots from the want.
+
+    The caller must call `placer.take` for each pair before it asks for the next pair.
+    """
     for scope in scopes:
         placer.confine(scope)
         left = []
@@ -210,7 +214,7 @@ def _commit_gang(
     if run.instances > (most := room.view.max_claims):
         _fail(s, job, want, f"a gang may have at most {most} instances (--max-commit-claims)")
         return
-    # A count is much cheaper than a plan that fails at its last members.
+    # Check the total capacity first, which is much cheaper than planning a gang that won't fit.
     if room.capacity(version.spec.task.size) < run.instances:
         return
     plans = (gangs.plan(s, job, version, room, booked=scope) for scope in scopes)
@@ -234,7 +238,7 @@ def _commit_gang(
         room.take(agent, claim.taken)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
         _store(s, job, attempt, claim)
-    # Stored last, so that a restart discards an incomplete set of members.
+    # Store the run after its members, so that a restart discards an incomplete set of members.
     run.next_index, run.message, want.slots = run.instances, "", []
     s.save(job, run)
     if run.submission is not None:
@@ -305,7 +309,8 @@ def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
         passed, run.next_index = run.next_index, run.next_index + 1
         s.save(job, run)
         if passed < index and run.selects(passed):
-            # An index whose volume is busy can be overtaken, and must not count as finished.
+            # This index was skipped, for example because its volume is busy. Add a retry, or the
+            # index would count as finished.
             retry = Retry(run.number, version.revision, passed)
             job.retries[retry.slot] = retry
             s.save(job, retry)

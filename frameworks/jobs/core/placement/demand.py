@@ -50,7 +50,8 @@ _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
     *("priority", "service", "preemptible", "surge"),
 )
-# Makes `explain` say that no agent matches, for rules that a need cannot state.
+# A constraint that no agent meets. It makes `explain` report that no agent matches when a need
+# cannot express the job's placement rules.
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
@@ -70,7 +71,10 @@ def precedence(job: Job) -> tuple[int, bool, float, int, str]:
 
 
 def on_commit(s: State, framework: Framework) -> None:
-    """Declare the needs together with a commit, unless no other job could be credited with it."""
+    """Redeclare the needs right after a commit if the framework has several waiting jobs.
+
+    Otherwise the master could count the new tasks towards another job's need.
+    """
     if len(framework.watchers) > 1:
         s.remind("declare", framework.id, max(s.now_s, framework.prompt_declare_s))
 
@@ -92,7 +96,7 @@ def declare(s: State, framework: Framework) -> None:
                 continue
             items += _ITEMS_PER_WANT
             if _runs_anywhere(framework, want):
-                # An agent that cannot run the image may join.
+                # Review this need later, because an agent that cannot run the image may join.
                 names_agents |= has_image(want.version.spec.task.container)
                 waiting.append(_need_of(job, want.version, len(want)))
                 continue
@@ -113,14 +117,15 @@ def declare(s: State, framework: Framework) -> None:
 
 
 def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) -> Iterator[Need]:
-    """Yield a need for each line of submissions that is longer than its front.
+    """Yield one need per line for the submissions that wait behind the front of the line.
 
-    The master serves an owner's oldest need first, but only the front can take a booking. The name
-    of this need therefore changes with the front, which keeps the need the youngest of its line.
+    The master serves an owner's oldest need first, but only jobs at the front can use a booking.
+    The backlog's need is therefore renamed whenever the front changes, so that it is always newer
+    than the needs of the front.
     """
     lines, committing = s.shape_lines, {each.job for each in link.commits}
-    # A front that is just launching has no waiting need. If its backlog vanished for that moment,
-    # the resources that were preempted for the backlog would go back to their victims.
+    # Keep a line's backlog while the jobs at its front are launching and have no waiting need.
+    # Otherwise the resources that were preempted for the backlog would go back to the victims.
     framework.backlogs = {
         line: need
         for line, need in framework.backlogs.items()
@@ -137,7 +142,7 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:
-    """Describe instances of a version, without the limits on their agents."""
+    """Build the need for `count` instances of a version, without placement constraints."""
     spec, task, rank = version.spec, version.spec.task, ranks.rank_of(job)
     per_agent, same, same_is_preferred = 0, "", False
     if task.gang:
@@ -161,7 +166,7 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:
-    """Merge the back half of a queue that exceeds the limit. The front keeps its names."""
+    """Shorten a list of more than `limit` needs by merging similar needs after `limit // 2`."""
     if len(needs) <= limit:
         return needs
     return chain(needs[: limit // 2], _merged(needs[limit // 2 :]))
@@ -247,7 +252,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         framework.partly_declared.add(job)
     needs = []
     for slot, count in islice(kinds.items(), _MAX_KINDS):
-        # A need cannot state these limits, so room for a second instance might be useless.
+        # A need cannot express `max_per` or fixed ports, so ask for one instance at a time. The
+        # master might book a second instance where it cannot run.
         is_single = task.rules.max_per or task.fixed_ports
         if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
@@ -268,7 +274,7 @@ def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> It
 
 
 def _restricted(need: Need, agent_ids: Collection[str], room: Room) -> Need:
-    """Limit a need to some agents, by listing either them or the others."""
+    """Restrict a need to `agent_ids`, with an allow list or a deny list, whichever is shorter."""
     if len(agent_ids) == 1:
         return replace(need, agent_id=next(iter(agent_ids)))
     are_few = 2 * len(agent_ids) < len(room.view.agents)

@@ -1,4 +1,4 @@
-"""Choose agents greedily, and say why none will do."""
+"""Choose agents for instances greedily, and explain why an instance fits on no agent."""
 
 from __future__ import annotations
 
@@ -31,12 +31,16 @@ _MAX_REASONS: Final = 4
 
 
 class Claim(NamedTuple):
-    """What an instance takes from an agent, and the same with the task's path for its volume."""
+    """The resources claimed for one instance.
+
+    `taken` is deducted from the agent's free resources. `resources` goes into the TaskInfo, and has
+    the volume with the task's mount path.
+    """
 
     taken: Resources
     resources: Resources
     ports: list[int]
-    # Only for a declared volume.
+    # Set only if the job declares a volume with a size.
     provision: provisioning.Provision | None = None
 
     @property
@@ -61,7 +65,7 @@ class Placer:
         self._dynamic = sum(not port.host for port in self._task.ports)
         framework = s.framework_for(version)
         self._kept = framework.kept_agents(s.now_s) if job.type == BATCH else {}
-        # Instances by attribute and value: all of them, and those that are not being replaced.
+        # Instance counts by (attribute, value). `_staying` omits instances that are being replaced.
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
         self._placed: Counter[str] = Counter()
@@ -80,7 +84,7 @@ class Placer:
                 self._count(agent, count, stays)
 
     def confine(self, counts: Mapping[str, int] | None) -> None:
-        """Let `choose` return each agent only as often as `counts` says, or with None freely."""
+        """Limit placement to the agents and instance counts in `counts`. None removes the limit."""
         self._allowed, self._heap = None if counts is None else Counter(counts), None
 
     def choose(self, slot: Slot) -> CellAgent | None:
@@ -153,7 +157,7 @@ class Placer:
         task, free = self._task, self._room.free(agent)
         ports = self._pick_ports(usable(free), seed) if task.ports or self._leads(slot) else []
         if self._leads(slot):
-            # The other members can use the agents that were dropped for lack of a port.
+            # Only the gang's leader needs a port. Rebuild the heap to restore agents without one.
             self._heap = None
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
@@ -190,7 +194,7 @@ class Placer:
         return agents.values()
 
     def unsuitable(self, agent: CellAgent, slot: Slot) -> str:
-        """Return why more free CPUs or memory would not make an agent usable, if that is so."""
+        """Return why an agent is unusable regardless of its free CPUs and memory, or ""."""
         if agent.inactive:
             return agent.inactive
         if not agent.roles:
@@ -198,7 +202,10 @@ class Placer:
         return self.mismatch(agent, slot)
 
     def mismatch(self, agent: CellAgent, slot: Slot) -> str:
-        """Return the part of `unsuitable` that the master cannot know."""
+        """Return which of the job's placement requirements an agent fails, or "".
+
+        Unlike the other checks in `unsuitable`, these requirements are unknown to the master.
+        """
         if reason := self._room.exclusion(self._task, agent):
             return reason
         if rules := self._task.rules:
@@ -211,7 +218,7 @@ class Placer:
         return _excluded(agent, slot) or self._lacks_port_or_volume(agent, slot)
 
     def explain(self, slot: Slot) -> str:
-        """Return what keeps an instance from every agent, or an empty string if one would do."""
+        """Return why an instance fits on no agent, or "" if some agent can take it."""
         if (site := self._site(slot)) is not None and site.problem:
             return site.problem
         hosts: dict[str, list[str]] = {}
@@ -283,7 +290,8 @@ class Placer:
         counts = [self._staying[key, attributes.get(key)] for key in self._spread]
         fit: tuple[int, ...] = best_fit(free)
         if not counts and self._task.gang:
-            # As few agents as possible, and the best fit among those that hold the rest.
+            # Use as few agents as possible. If several can hold all remaining members, use best
+            # fit.
             fit = -min(self.slots(agent), self._missing), *fit
         elif counts and "gpus" not in self._task.size.scalars:
             fit = (-fit[-1],)
@@ -305,9 +313,13 @@ class Placer:
             self._staying[key, attributes.get(key)] += count
 
     def _pick_ports(self, free: Resources, seed: str) -> list[int]:
-        """Start at a pseudo-random port, so that a stale route rarely leads to another service."""
+        """Choose an instance's host ports.
+
+        Dynamic ports start at a pseudo-random number, so that a stale route rarely leads to another
+        service.
+        """
         spans = ranges.difference(free.ranges["ports"], self._fixed)
-        # Another job may be about to start, or to restart, on a port that it names.
+        # Avoid the fixed ports of all jobs, because such a job may be about to start or restart.
         unnamed = ranges.difference(spans, self._s.fixed_ports())
         spans = unnamed if ranges.count(unnamed) >= max(1, self._dynamic) else spans
         skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
@@ -340,7 +352,7 @@ def find_blocker(s: State, job: Job, want: Want, candidates: list[Attempt]) -> A
         release(room, job, each)
     if (agent := Placer(s, job, want.version, room, candidates).choose(want.slots[0])) is None:
         return None
-    # A candidate on another agent still counts against a quota or `max_per`.
+    # Prefer a candidate on the chosen agent. Stopping another can still free quota or `max_per`.
     return next((each for each in candidates if each.agent_id == agent.id), candidates[0])
 
 

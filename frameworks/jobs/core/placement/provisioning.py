@@ -30,7 +30,7 @@ class Provision(NamedTuple):
 
 
 def missing_disk(version: Version, index: int, available: Resources) -> Resources:
-    """Return the disk that an instance's volume lacks among the available resources."""
+    """Return the additional disk needed to bring an instance's volume to its declared size."""
     declared = version.spec.task.volume
     if declared is None or not declared.size_milli:
         return EMPTY
@@ -60,7 +60,10 @@ def source_disk(version: Version, index: int, free: Resources) -> Resources | No
 
 
 def plan(version: Version, index: int, free: Resources) -> Provision:
-    """Provide an instance's volume from free resources in which `source_disk` finds room."""
+    """Plan how to create, grow or reuse an instance's volume.
+
+    `source_disk` must have found disk.
+    """
     declared, disk = version.spec.task.volume, source_disk(version, index, free)
     assert declared is not None
     assert disk is not None
@@ -83,7 +86,7 @@ def plan(version: Version, index: int, free: Resources) -> Provision:
 
 
 def _reserved(version: Version, volume_id: str, disk: Resources) -> Resources:
-    """Return disk as it is once it is reserved for the version's role."""
+    """Return `disk` with a reservation for the version's role."""
     if keys.role_of(disk.names()[0]) == version.role:
         return disk
     return reserved_for(disk, version.role, principal=version.owner, labels={LABEL: volume_id})

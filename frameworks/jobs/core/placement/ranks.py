@@ -46,7 +46,7 @@ def _is_gated(job: Job) -> bool:
 
 
 def _inherited_ranks(s: State) -> Iterator[tuple[Job, Rank]]:
-    # The highest rank reaches each job first, so one visit is enough.
+    # Services are handled from the highest rank down, so each job needs only one visit.
     seen: set[Job] = set()
     for service in sorted(s.gated, key=_own_rank, reverse=True):
         rank, queue = _own_rank(service), [service]
@@ -72,7 +72,7 @@ def _is_awaited(child: Job, parent: Job) -> bool:
 
 
 def _capped(s: State, job: Job, rank: Rank) -> Rank:
-    """Lower a rank, so that a batch job cannot preempt a service without which it cannot launch."""
+    """Cap an inherited rank, so that a batch job cannot preempt a service that it depends on."""
     needed = _own_jobs(s, job, (*job.spec.after, *(each.job for each in job.current.reads)))
     priorities = [each.spec.priority for each in needed if each.type != BATCH]
     return rank._replace(priority=min([rank.priority, *priorities]))

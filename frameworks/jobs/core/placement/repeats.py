@@ -18,9 +18,10 @@ _HELD: Final = (
     "may have run since the registry was saved; "
     "`mesos-py job start` continues the run, and `mesos-py job stop` ends it"
 )
-# The end of an orphan wakes no job.
+# A job that waits for an orphan must poll, because the orphan's exit does not wake the job.
 _POLL_S: Final = 2.0
-# The submissions that a rewind has forgotten may have put their numbers in the names of files.
+# How many submission numbers to skip after a rewind. Lost submissions may have used their numbers
+# in file names, so those numbers must not be reused.
 _LOST_NUMBERS: Final = 1_000_000
 
 
@@ -40,7 +41,7 @@ def on_rewind(s: State, rewind: Restoration) -> None:
         s.wake(job)
     if s.ledger.next_number > 1:
         s.ledger.skip_numbers(_LOST_NUMBERS)
-    # Written last, so that a restart repeats an incomplete pass.
+    # Store the rewind's ID last, so that a restart repeats an incomplete pass.
     s.rewind.id = rewind.id
     s.journal.put(REWIND_KEY, rewind.id)
     s.journal.seal()
@@ -90,7 +91,7 @@ def _is_accounted_for(job: Job, run: Run) -> bool:
 
 
 def withhold(s: State, job: Job) -> None:
-    """Turn the wants that could repeat work into waits."""
+    """Keep a batch job from launching tasks that may already have run before the rewind."""
     if job.type != BATCH or not s.rewind.id:
         return
     if all(_is_accounted_for(job, run) for run in held_runs(s, job)):

@@ -36,7 +36,7 @@ NEW: Final = Site()
 
 
 def location_of(s: State, version: Version, volume_id: str) -> Location | None:
-    """Return the record of the volume that a version means by an ID."""
+    """Return the record of the volume with this ID that the version's owner and role can use."""
     usable = (each for each in s.volumes.with_id(volume_id) if each.serves(version.role))
     own = (each for each in usable if each.owner in (version.owner, None))
     return max(own, key=lambda each: (len(each.role), each.owner is not None), default=None)
@@ -120,7 +120,7 @@ def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None
 
 
 def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
-    """Free the choice of agent if the master has rejected the only claim for a new volume."""
+    """Forget a new volume's agent if the master rejected the only claim that could create it."""
     location = _recorded(s, job, attempt)
     if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
         s.volumes.erase(s.journal, location)

@@ -10,7 +10,10 @@ from typing import Final, NamedTuple
 
 
 class CronField(NamedTuple):
-    """One of the five fields. `names` stand for the values from `low`."""
+    """One of the five fields of a cron expression.
+
+    `names` are aliases for `low`, `low + 1`, etc.
+    """
 
     unit: str
     low: int
@@ -83,7 +86,7 @@ def time_zone(value: object) -> object:
     """Correct the case of a time zone, and spaces in its name."""
     if not isinstance(value, str):
         return value
-    # Listing all zones reads hundreds of files.
+    # Try the exact name first, because listing all zones reads hundreds of files.
     with contextlib.suppress(KeyError, ValueError, OSError, TypeError):
         return zoneinfo.ZoneInfo(value).key
     key = value.strip().lower().replace(" ", "_")

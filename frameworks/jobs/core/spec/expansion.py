@@ -17,7 +17,7 @@ _BATCH: Final = ("MESOS_PY_INSTANCES", "MESOS_PY_RUN", "MESOS_PY_ATTEMPT")
 
 
 def check(job: Mapping[str, Any], task: TaskSpec) -> None:
-    """Refuse a `$` that the job asks to expand, but that the scheduler has no value for."""
+    """Raise InvalidValue if `expand_variables` is set and a `$` reference is invalid or unknown."""
     if not task.expands_variables:
         return
     known, texts = _names(job, task), list(_texts(job))

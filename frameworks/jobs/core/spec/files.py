@@ -35,7 +35,10 @@ class FileEntry(NamedTuple):
 
 
 class Files(NamedTuple):
-    """What `files` means for a task. Local paths are left out, so moving them restarts nothing."""
+    """The uploaded files of a task.
+
+    Local paths are omitted, so that moving files restarts nothing.
+    """
 
     digest: str
     mounts: tuple[str, ...]
@@ -101,7 +104,7 @@ def _entry(job: Mapping[str, Any], where: str, value: object) -> FileEntry:
 
 
 def _default_path(where: str, source: str) -> str:
-    """Place a source as `run --upload` does: under its base name, or what follows a `/./`."""
+    """Return a source's default path, which is its base name or the part after `/./`."""
     _, marker, rest = f"{source}/".partition("/./")
     name = PurePosixPath(rest.lstrip("/") if marker else PurePosixPath(source).name)
     if ".." in name.parts:

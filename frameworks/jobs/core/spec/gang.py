@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 
-# All members are stored and claimed in one round, during which no request is answered.
+# Limits a gang's size, because all members are claimed in one round, which blocks API requests.
 MAX_MEMBERS: Final = 1024
 
 

@@ -17,7 +17,8 @@ from frameworks.jobs.core.spec.schedule import Cron
 from mesos_py.errors import InvalidValue
 from mesos_py.model.minimum_size import rounding_notes
 
-# What other schedulers call a field, and the fields that are often typed outside their table.
+# Maps a mistaken field name to the correct field. Covers the names that other schedulers use, and
+# fields that are often written outside their table.
 _MEANINGS: Final = {
     word: field
     for field, words in {

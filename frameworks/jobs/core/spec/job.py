@@ -100,19 +100,19 @@ class JobSpec:
     priority: int
     preemptible: bool
     pausable: bool | None
-    # Empty for the image's STOPSIGNAL, or else SIGTERM.
+    # If empty, the image's STOPSIGNAL is used, or SIGTERM without one.
     kill_signal: str = ""
     timeout_notice: Notice | None = None
     wait_for_dependents: bool = False
     max_failures: int = MAX_BATCH_INSTANCES
     backoff: Backoff = DEFAULT_BACKOFF
     rerun: bool = True
-    # Empty for `kill_signal`.
+    # If empty, `kill_signal` is used.
     preemption_signal: str = ""
 
     @property
     def pausable_by_default(self) -> bool:
-        """Whether the tasks may be paused unless `pausable` is set. Short work must not wait."""
+        """The default of `pausable`: true for batch jobs, except gangs and short jobs."""
         return self.type == BATCH and self.task.gang is None and not is_short(self.hard_limit_s)
 
     @property
@@ -209,7 +209,7 @@ def parse_role(where: str, value: object) -> str:
 
 
 def check_label_size(spec: JobSpec, instances: int, whose: str = "its") -> None:
-    """Refuse a count at which discovery would repeat too many bytes of labels."""
+    """Raise InvalidValue if the labels of all instances would make discovery replies too large."""
     pairs = (pair for port in spec.task.ports for pair in {**spec.labels, **port.labels}.items())
     if instances * (size := sum(len((k + v).encode()) for k, v in pairs)) > MAX_LABEL_BYTES:
         reason = f"because discovery repeats {size} bytes of {whose} labels for each"

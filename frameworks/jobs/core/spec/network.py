@@ -30,7 +30,7 @@ class Port:
     host: int
     container: int
     protocol: str
-    # Only discovery reads these, so changing them restarts nothing.
+    # Only discovery reads `service` and `labels`, so changing them restarts nothing.
     service: int = field(compare=False)
     labels: Mapping[str, str] = field(compare=False)
 

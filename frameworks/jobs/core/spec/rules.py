@@ -29,7 +29,7 @@ class Rules:
         return bool(self.require or self.avoid or self.max_per)
 
     def mismatch(self, attributes: Mapping[str, str]) -> str:
-        """Return the rule that excludes an agent whatever runs on it, or an empty string."""
+        """Return the rule that an agent's attributes violate, or an empty string."""
         for key, pattern in self.require.items():
             if not _matches(key, pattern, attributes.get(key)):
                 return f"excluded by require.{key} = {shown(pattern)}"

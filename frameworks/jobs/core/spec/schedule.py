@@ -43,7 +43,10 @@ class Cron:
         return next(self._times(after_s), None)
 
     def due(self, after_s: float, until_s: float, applied_s: float) -> tuple[int, float]:
-        """Count some or all times in a period that has one, and return the last one counted."""
+        """Return the number of scheduled times in (`after_s`, `until_s`], and the last one counted.
+
+        The range must contain a scheduled time. Counting stops at _MAX_CRON_STEPS.
+        """
         due = takewhile(lambda each: each <= until_s, self._times(after_s))
         times = list(islice(due, _MAX_CRON_STEPS))
         return len(times), times[-1]
@@ -73,7 +76,10 @@ class Interval:
         return None if passed == self.count else self._time(passed, applied_s)
 
     def due(self, after_s: float, until_s: float, applied_s: float) -> tuple[int, float]:
-        """Count the times in a period that has one, and return the last."""
+        """Return the number of scheduled times in (`after_s`, `until_s`], and the last of them.
+
+        The range must contain a scheduled time.
+        """
         passed = self._passed(until_s, applied_s)
         return passed - self._passed(after_s, applied_s), self._time(passed - 1, applied_s)
 
@@ -112,7 +118,7 @@ def parse_schedule(value: object) -> Schedule:
 def _zone(value: object) -> ZoneInfo:
     name = fields.name("schedule.timezone", value)
     try:
-        # Masters could disagree about this one.
+        # Refuse "localtime", because the masters may be in different time zones.
         if name != "localtime":
             return ZoneInfo(name)
     except (KeyError, ValueError, OSError, TypeError):

@@ -124,7 +124,7 @@ def _notice(value: object) -> object:
 
 
 def _time(value: object) -> object:
-    # Only a date that starts with the year has one reading.
+    # Convert only YYYY/MM/DD, because other orders are ambiguous.
     pattern = r"^([0-9]{4})/([0-9]{2})/([0-9]{2})"
     return re.sub(pattern, r"\1-\2-\3", value.strip()) if isinstance(value, str) else value
 
@@ -154,7 +154,7 @@ def _entries(rule: _Rule, *, dotted: bool = True) -> _Rule:
         if not isinstance(value, dict):
             return value
         pairs = _flattened(value) if dotted else list(value.items())
-        # A key that is given twice must not lose a value.
+        # If flattening gives duplicate keys, return the table unchanged instead of losing a value.
         return {key: rule(each) for key, each in pairs} if len(dict(pairs)) == len(pairs) else value
 
     return convert
@@ -172,7 +172,7 @@ def _flattened(table: dict[str, Any]) -> list[tuple[str, object]]:
 
 
 def _unlimited(value: object) -> object:
-    """Accept the spellings of Docker and systemd for a missing rlimit."""
+    """Convert the Docker and systemd spellings of an unlimited rlimit to "unlimited"."""
     return "unlimited" if _lower(value) in (-1, "-1:-1", "infinity", "unlimited") else value
 
 

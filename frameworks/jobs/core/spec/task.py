@@ -1,4 +1,4 @@
-"""The part of a job that only a new task can change."""
+"""The fields of a job that cannot change without replacing its tasks."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class TaskSpec:
 
     @property
     def starts_in_sandbox(self) -> bool:
-        """Whether the job has an image, a command of its own and files in the sandbox.."""
+        """Whether the job has an image, a command of its own and files in the sandbox."""
         has_files = any(each.path and each.path[0] != "/" for each in self.templates)
         has_files |= self.files is not None and self.files.has_relative_paths
         return has_files and self.command is not None and has_image(self.container)
@@ -161,7 +161,7 @@ def _compat_env(value: object) -> str:
 
 
 def _secret_env(value: object, env: Mapping[str, str], ports: Sequence[Port]) -> tuple[str, ...]:
-    # A mistaken entry may hold the secret itself.
+    # Mask the value in the error, because a wrong entry may contain the secret itself.
     if not isinstance(value, list) or not all(isinstance(e, str) and "=" not in e for e in value):
         raise InvalidValue("secret_env", "***", "must be a list of variable names, without values")
     names = sorted(parse_variables("secret_env", dict.fromkeys(value, ""), ports))
@@ -172,7 +172,7 @@ def _secret_env(value: object, env: Mapping[str, str], ports: Sequence[Port]) ->
 
 
 def _check_registry_config(value: object) -> None:
-    # A mistaken value may hold the credentials themselves.
+    # Mask the value in the error, because a wrong value may contain the credentials.
     if not fields.is_name(value) or "{" in str(value):
         raise InvalidValue("registry_config", "***", "must be the path of a Docker config.json")
 

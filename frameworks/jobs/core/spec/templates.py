@@ -23,7 +23,7 @@ _FIELDS: Final = ("text", "source", "path", "env", "on_change", "sidecar")
 
 
 class Template(NamedTuple):
-    """A template for the file `path` or the `variable`."""
+    """A template whose output goes to the file `path` or the environment variable `variable`."""
 
     text: str
     path: str
@@ -33,7 +33,7 @@ class Template(NamedTuple):
 
     @property
     def name(self) -> str:
-        """What messages call the template."""
+        """The template's name in errors and warnings."""
         return self.path or self.variable
 
     @property

@@ -14,7 +14,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources.scalars import to_milli
 
 INDEX: Final = "{index}"
-# The most recorded volumes of one owner.
+# The most volumes that the scheduler records for one owner.
 MAX_VOLUMES: Final = 2000
 # Takes the place of the default role "*", for which no disk can be reserved.
 DEFAULT_ROLE: Final = "volumes"

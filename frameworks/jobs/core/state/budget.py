@@ -9,7 +9,7 @@ K = TypeVar("K")
 
 
 class Budget(Generic[K]):
-    """Charges in bytes, which each owner keeps in the order of their arrival."""
+    """Storage charges in bytes, grouped by owner and ordered from oldest to newest."""
 
     def __init__(self) -> None:
         self.total = 0

@@ -29,7 +29,7 @@ _CAPABILITIES: Final = (
 
 @dataclass(eq=False)
 class Link:
-    """One subscription. Losing it is handled like a restart, so nothing here outlives it."""
+    """The state of one subscription, which is discarded when the stream closes."""
 
     stream: int
     session: SchedulerSession
@@ -42,7 +42,7 @@ class Link:
 
 
 class Vacancy(NamedTuple):
-    """The place of a service's instance, which the framework's batch jobs must leave alone."""
+    """An agent that the framework's batch jobs avoid while a service's instance restarts."""
 
     agent_id: str
     until_s: float
@@ -54,21 +54,23 @@ class Framework:
 
     id: str
     account: Account
-    # Whether it takes no more jobs, and is kept only until it is surely gone from the cluster.
+    # Whether the framework takes no more jobs. Its record stays until it is gone from the cluster.
     retired: bool = False
     link: Link | None = None
     # Why the master refuses the subscription or the watch.
     problem: str = ""
     # The job of each attempt, by task ID.
     tasks: dict[str, Job] = field(default_factory=dict)
-    # Agent IDs by task ID: tasks to kill if they return, and tasks that no record mentions.
+    # Both map task IDs to agent IDs. Stale tasks are killed if they return. Orphans are running
+    # tasks that have no record.
     stale: dict[str, str] = field(default_factory=dict)
     orphans: dict[str, str] = field(default_factory=dict)
-    # Jobs that need the cell state, and whether any change matters to them or only free room.
+    # The jobs that watch the cell state. True wakes the job on any change, and False only when its
+    # instances may fit.
     watchers: dict[Job, bool] = field(default_factory=dict)
     # Jobs that wait because too many commits are open.
     queued: dict[Job, None] = field(default_factory=dict)
-    # By job and index.
+    # The vacancies of restarting instances, by job and index.
     vacancies: dict[tuple[Job, int], Vacancy] = field(default_factory=dict)
     watch_until_s: float = -math.inf
     # The earliest times at which to wake the watchers and to declare needs again.
@@ -94,7 +96,7 @@ class Framework:
         return {} if room is None else room.view.outlook.ready.get(job.name, {})
 
     def is_blocked(self, job: Job) -> bool:
-        """Return whether the master would refuse the job anything that it has not booked."""
+        """Return whether the master would reject the job's claims beyond its bookings."""
         room = self.room
         is_listed = room is not None and job.name in room.view.outlook.blocked
         return is_listed and job not in self.partly_declared
@@ -105,7 +107,7 @@ class Framework:
         return [j for j, always in watchers if always or not self.is_blocked(j) or self.booked(j)]
 
     def kept_agents(self, now_s: float) -> dict[str, Job]:
-        """Return the agents with a vacancy, and its job."""
+        """Map the ID of each agent with a vacancy to the job that the vacancy is reserved for."""
         return {v.agent_id: job for (job, _), v in self.vacancies.items() if now_s < v.until_s}
 
     def connect(self, stream: int, instance: str, clock: Clock) -> Link:

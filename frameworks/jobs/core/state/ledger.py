@@ -30,7 +30,7 @@ def _key(number: int, index: int | None = None) -> str:
 
 
 def charge_for(submission: Submission, version: Version) -> int:
-    """Return what an active submission is charged, without its shared files."""
+    """Return the bytes charged for an active submission, without its shared files."""
     stored = len(store.encode(submission)) + len(store.encode(version))
     return max(store.MIN_JOB_BYTES, stored + RESULT_BYTES * submission.count)
 
@@ -77,7 +77,7 @@ class Ledger:
         return job if job is not None and job.id == submission.job_id else None
 
     def containing(self, number: int) -> Submission | None:
-        """Return the submission that has this number, or whose index has."""
+        """Return the submission whose range of numbers, one per index, includes `number`."""
         position = bisect.bisect_right(self._numbers, number)
         found = self.all[self._numbers[position - 1]] if position else None
         return found if found is not None and number < found.number + found.count else None
@@ -101,7 +101,7 @@ class Ledger:
         _attach(job, submission)
 
     def skip_numbers(self, count: int) -> None:
-        """Keep later submissions from getting the next numbers."""
+        """Advance the next submission number by `count`."""
         self.next_number += count
         self._journal.put(_NEXT_KEY, self.next_number)
 
@@ -126,7 +126,10 @@ class Ledger:
         self.save(submission)
 
     def recharge(self, submission: Submission) -> None:
-        """Move a submission to the budget that its state calls for. An end must be sealed."""
+        """Charge a submission to the active budget, or to the history budget if it has ended.
+
+        For an ended submission, seal the journal first, because the charge uses the stored sizes.
+        """
         number, job = submission.number, self.job_of(submission)
         submission.size = self._journal.size_of(_key(number)) or len(store.encode(submission))
         self.active.discard(number)

@@ -19,7 +19,11 @@ class Place(NamedTuple):
 
 
 class Lines:
-    """Lines whose fronts have `width` jobs. `wake` gets each job that another moves in or out."""
+    """Sorted queues of jobs. The first `width` jobs of a queue are its front.
+
+    `wake` is called for a job that moves into or out of the front because another job left or
+    entered.
+    """
 
     def __init__(self, width: int, wake: Callable[[Job], None]) -> None:
         self.width, self._wake = width, wake
@@ -32,7 +36,7 @@ class Lines:
         return bisect.bisect_left(line, place.order, key=lambda job: self._places[job].order)
 
     def enter(self, job: Job, place: Place) -> bool:
-        """Put a job in its place, and return whether that is at the front."""
+        """Add a job to a line or update its position. Return whether the job is at the front."""
         if (old := self._places.get(job)) is not None and old[:2] != place[:2]:
             self.leave(job)
             old = None
@@ -67,5 +71,5 @@ class Lines:
         return self._lines.get(line, [])[: self.width]
 
     def backlog(self, line: Hashable) -> int:
-        """Return the tasks of the jobs that were behind the front when they last entered."""
+        """Return the number of tasks that the jobs behind the front of a line want."""
         return self._tasks[line]

@@ -15,7 +15,8 @@ from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.resources import Resources
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 
-# Per commit, which keeps the rounds of both the scheduler and the master short.
+# The most claims in one commit. The limit keeps the rounds of both the scheduler and the master
+# short.
 MAX_CLAIMS: Final = 100
 # This many denied jobs of a framework keep trying at full speed. A success resumes the next.
 _FRONT_JOBS: Final = 3
@@ -24,7 +25,7 @@ _MAX_PAUSE_S: Final = 300.0
 # Pauses grow with the time for which a job has been denied, up to this factor.
 _STRETCH_PER_S: Final = 0.05
 _MAX_STRETCH: Final = 8.0
-# A refusal's lifetime per refusing agent.
+# A refusal is remembered for this long, multiplied by the number of agents with refusals.
 _PER_AGENT_S: Final = 0.25
 _QUOTAS: Final = (Rejection.LIMIT, Rejection.GUARANTEE)
 _OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN, Rejection.GANG)
@@ -42,7 +43,8 @@ class _Refusal(NamedTuple):
 class Pace:
     """When a job may commit next, with how many claims, and on which agents it should not try.
 
-    `limit` is the master's latest reason that no other agent would overcome.
+    `limit` is the master's latest reason for a rejection that applies to all agents, such as a
+    quota.
     """
 
     window: int = MAX_CLAIMS
@@ -58,7 +60,7 @@ class Pace:
 
     @property
     def is_denied(self) -> bool:
-        """Whether the latest commit had a rejection that was no conflict."""
+        """Whether the latest commit had a rejection other than a conflict."""
         return self._denied_s < math.inf
 
     @property
@@ -69,7 +71,10 @@ class Pace:
     def on_result(
         self, result: CommitResult, view: CellView | None, ahead: int, now_s: float
     ) -> None:
-        """Learn from a final result, while `ahead` denied jobs have precedence."""
+        """Update the backoff and the commit size from the final result of a commit.
+
+        `ahead` is the number of denied jobs that take precedence over this job.
+        """
         self._fruitless = 0 if result.launched else self._fruitless + 1
         if result.launched:
             self._denied_s = math.inf
@@ -93,7 +98,7 @@ class Pace:
         self.window = max(1, result.launched) if denied else min(MAX_CLAIMS, 2 * self.window)
 
     def on_accepted(self, agent_ids: Iterable[str]) -> None:
-        """Forget the refusals whose reason these agents no longer give."""
+        """Clear the refusals of the accepting agents, and all refusals with the same message."""
         lifted = {self.refusals[each].message for each in agent_ids if each in self.refusals}
         self.refusals = {k: each for k, each in self.refusals.items() if each.message not in lifted}
 

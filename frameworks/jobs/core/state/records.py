@@ -33,7 +33,7 @@ def task_prefix_of(name: str, job_id: str) -> str:
 
 
 class Account(NamedTuple):
-    """What the jobs of one framework have in common."""
+    """The owner, role, user and GPU use that all jobs of one framework share."""
 
     owner: str | None
     role: str
@@ -43,16 +43,17 @@ class Account(NamedTuple):
 
 
 class Rank(NamedTuple):
-    """The standing of a job among its owner's work. A greater rank goes first."""
+    """The precedence of a job among its owner's work. A greater rank goes first."""
 
     priority: int
     is_service: bool
-    # Whether the service lacks ready instances. A mere update is not worth a long batch task.
+    # Whether the service lacks ready instances. An update alone does not justify preempting a long
+    # batch task.
     is_urgent: bool = True
 
 
 class Read(NamedTuple):
-    """A job whose endpoints a template reads, and whether it must have a ready one."""
+    """A template's use of a job's endpoints. If `is_required`, an endpoint must be ready."""
 
     template: Template
     job: str
@@ -70,7 +71,7 @@ class Version:
     role: str
     user: str
     secret_env: dict[str, str] = field(default_factory=dict, repr=False)
-    # Base64 by path.
+    # The base64-encoded contents of each secret file, by path.
     secret_files: dict[str, str] = field(default_factory=dict, repr=False)
     # The text of a Docker config.json.
     registry_config: str = field(default="", repr=False)
@@ -79,7 +80,7 @@ class Version:
     author: str | None = None
     cause: str = ""
     stable: bool = False
-    # For each port, the number that it names or was assigned.
+    # The service port of each entry in `ports`, either from the definition or assigned.
     service_ports: list[int] = field(default_factory=list)
     # Fields of a Marathon app that `document` cannot reproduce. They affect only /v2.
     annotations: dict[str, Any] = field(default_factory=dict)
@@ -128,7 +129,7 @@ class Version:
         return [Read(template, *each) for template, jobs in pairs for each in jobs.items()]
 
     def runs_like(self, other: Version) -> bool:
-        """Return whether a task of one version can stand for a task of the other."""
+        """Return whether the two versions run identical tasks."""
         return (
             (self.spec.task, self.account) == (other.spec.task, other.account)
             and self.secret_env == other.secret_env
@@ -150,7 +151,7 @@ class Revocation:
 
 @dataclass(slots=True)
 class Rendering:
-    """The progress of an attempt's templates towards the endpoints with this digest."""
+    """The state of sending new endpoints, identified by `digest`, to an attempt's templates."""
 
     digest: str
     token: str
@@ -171,7 +172,7 @@ class Drain(NamedTuple):
 class Attempt:
     """A task that may exist on an agent."""
 
-    # The start of `stopping` if the attempt was withdrawn only because of a revocation.
+    # The prefix of `stopping` if the attempt was withdrawn only because of a revocation.
     REVOKED: ClassVar[str] = "Preempted: "
     # The value of `stopping` if the attempt's index is to run again.
     REQUEUED: ClassVar[str] = "requeued"
@@ -185,80 +186,81 @@ class Attempt:
     start_s: float
     run: int = 0
     index: int = 0
-    # Of earlier attempts at this index.
+    # The number of earlier attempts at this index that failed.
     failures: int = 0
     ports: list[int] = field(default_factory=list)
-    # The values that `max_per` counts, because the cell state omits unreachable agents.
+    # The agent's attributes that `max_per` uses. They are stored here because the cell state omits
+    # unreachable agents.
     attributes: dict[str, str] | None = None
     ran: bool = False
-    # None until the first result. True from the start without a health check.
+    # The latest health check result, or None before the first. Always True without a health check.
     healthy: bool | None = None
     was_ready: bool = False
-    # Whether it has been ready for `stable_for`.
+    # Whether the task has been ready for `stable_for`.
     proven: bool = False
-    # Why the scheduler is stopping it.
+    # Why the scheduler is stopping the task, or "" if it is not.
     stopping: str = ""
-    # Whether the agent has begun to kill it.
+    # Whether the agent has begun to kill the task.
     dying: bool = False
     lost_s: float = 0.0
     # The service for which release 0.3.0 was killing this batch task at the time of an upgrade.
     evicted: str = ""
-    # When its `timeout` would end without pauses.
+    # When the task's `timeout` would end without pauses.
     deadline_s: float | None = None
-    # Whether it must be replaced because the output of a template has changed.
+    # Whether the task must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
     # What the task has given as the reason for its failure.
     note: str = field(default="", metadata=FORMAT_5)
-    # Whether its end is among the successes or failures of its run.
+    # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
     rendering: Rendering | None = field(default=None, init=False)
-    # Whether the master has paused it, the length of its pauses, and when that length was
-    # reported. Reconciliation restores these fields.
+    # Whether the master has paused the task, the total length of its pauses, and when that length
+    # was reported. Reconciliation restores these fields.
     paused: bool = field(default=False, init=False)
     paused_s: float = field(default=0.0, init=False)
     pause_reported_s: float = field(default=0.0, init=False)
     message: str = field(default="", init=False)
-    # What its launch is waiting for on the agent.
+    # What the task's launch is waiting for on the agent.
     wait_reason: str = field(default="", init=False)
-    # Whether the master has reported it, or it was launched, on the current stream.
+    # Whether the task was launched, or reported by the master, during the current subscription.
     confirmed: bool = field(default=False, init=False)
     # The latest TaskState that the master or agent reported.
     reported: int | None = field(default=None, init=False)
     ready_since_s: float = field(default=math.inf, init=False)
-    # The round in which it was withdrawn, and the end of its drain time.
+    # The round in which the task was removed from discovery, and the end of its drain time.
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
-    # The limit on its grace period that a stop request has set.
+    # The limit on the task's grace period that a stop request has set.
     max_grace_s: float = field(default=math.inf, init=False)
     revocation: Revocation | None = field(default=None, init=False)
-    # The drain of its agent, and whether that is half over, so that its successor cannot wait.
+    # The drain of the task's agent, and whether half of the time to its deadline has passed.
     drain: Drain | None = field(default=None, init=False)
     is_late: bool = field(default=False, init=False)
 
     @property
     def is_revoked(self) -> bool:
-        """Whether it was withdrawn for a revocation, which the master may still call off."""
+        """Whether the task is stopping for a revocation that the master may still cancel."""
         return self.stopping.startswith(self.REVOKED) and not self.kill_sent
 
     @property
     def is_requeued(self) -> bool:
-        """Whether it is being stopped so that its index runs again."""
+        """Whether the task is being stopped so that its index runs again."""
         return self.stopping == self.REQUEUED
 
     @property
     def ready(self) -> bool:
-        """Whether discovery lists it."""
+        """Whether the task is running, healthy and not stopping, so that discovery lists it."""
         return self.ran and bool(self.healthy) and not (self.stopping or self.dying or self.lost_s)
 
     @property
     def overdue_s(self) -> float:
-        """When its `timeout` ends. That is infinite without a timeout and during a pause."""
+        """When the task's `timeout` expires, or infinity if it has no timeout or is paused."""
         return math.inf if self.paused or not self.deadline_s else self.deadline_s + self.paused_s
 
     @property
     def counts(self) -> bool:
-        """Whether it can take the place of an older instance."""
+        """Whether the task is ready and stable, so that it can replace an older instance."""
         return self.proven and self.confirmed and self.ready
 
 
@@ -298,49 +300,51 @@ class Run:
     next_index: int = 0
     succeeded: int = 0
     failed: int = 0
-    # Inclusive ranges, which are incomplete if there are many.
+    # The failed indices as inclusive ranges. If there are too many, the rest are in `unlisted`.
     failed_indices: list[list[int]] = field(default_factory=list)
     message: str = ""
     # The number of missed or skipped times that this record stands for.
     times: int = 0
-    # Only for a gang: what follows once its members have ended, and the index that caused that.
+    # For a gang: the `Verdict` to apply once all members have ended, and the index that caused it.
     verdict: str = ""
     culprit: int = 0
     # The gang's earlier attempts, how many of them used a retry, and the end of its backoff.
     restarts: int = 0
     failures: int = 0
     not_before_s: float = 0.0
-    # Whether it waits for good results of its parents although `after` did not start it.
+    # Whether the run waits for its parents to succeed, although `after` did not trigger the run.
     needs_parents: bool = field(default=False, metadata=FORMAT_5)
-    # Whether it was started for another night than the job's last result, which it may overwrite.
+    # Whether the run is for a different night than the job's last result, which it may overwrite.
     backfill: bool = field(default=False, metadata=FORMAT_5)
-    # Whether the clock was ahead by hours when it ran, so that its time may run again.
+    # Whether the run started while the clock was hours ahead. Its scheduled time may run again.
     premature: bool = field(default=False, metadata=FORMAT_5)
-    # The first image digest that one of its tasks reported, to which later tasks are pinned.
+    # The first image digest that a task of the run reported, to which later tasks are pinned.
     image_digest: str = field(default="", metadata=FORMAT_5)
-    # Packed `index_sets`: the indices that `next_index` visits or None for all, the failed ones
-    # that `failed_indices` omits, and those that were cancelled or cut short by the run's end.
+    # Three packed `index_sets`. `selection` has the indices to run, or is None for all. `unlisted`
+    # has the failed indices that `failed_indices` omits. `cancelled` has the indices that were
+    # cancelled, or were unfinished when the run ended.
     selection: str | None = field(default=None, metadata=FORMAT_5)
     unlisted: str = field(default="", metadata=FORMAT_5)
     cancelled: str = field(default="", metadata=FORMAT_5)
     submission: Submission | None = field(default=None, init=False)
-    # Whether the job's events already say that a task ran another digest.
+    # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
-    # When it last made progress or was excused, and whether a parent or an earlier run holds it.
+    # When the run last made progress or was held, and whether it is held now, for example by a
+    # parent or an earlier run.
     progress_s: float = field(default=-math.inf, init=False)
     held: bool = field(default=False, init=False)
-    # The Unix time at which the stuck run that it replaced had joined the owner's queue.
+    # If this run replaced a stuck run, the Unix time at which the stuck run was queued.
     queued_s: float | None = field(default=None, init=False)
 
     @property
     def has_begun(self) -> bool:
-        """Whether it has launched a task."""
+        """Whether the run has launched a task."""
         return bool(self.next_index or self.verdict or self.restarts)
 
     @property
     def fresh(self) -> Sequence[int]:
-        """The indices that have not had their turn, in ascending order."""
+        """The indices that are still waiting for their first launch, in ascending order."""
         if self.selection is None:
             return range(self.next_index, self.instances)
         selected = index_sets.members(self.selection)
@@ -352,11 +356,11 @@ class Run:
         return ahead if self.selection is None else ahead & index_sets.unpack(self.selection)
 
     def selects(self, index: int) -> bool:
-        """Return whether `next_index` stops at an index."""
+        """Return whether an index is among the indices selected to run."""
         return self.selection is None or index_sets.has(index_sets.unpack(self.selection), index)
 
     def is_fresh(self, index: int) -> bool:
-        """Return whether an index has not had its turn."""
+        """Return whether an index is still waiting for its first launch."""
         return index >= self.next_index and self.selects(index)
 
     @property
@@ -375,22 +379,23 @@ class Update:
     end_s: float | None = None
     # Whether the job was new, stopped or scaled to zero, so that no earlier version should run.
     fresh: bool = False
-    # The version with which it began. Later ones changed only the count, labels or policies.
+    # The version with which the update began. Later versions changed only the count, labels or
+    # policies.
     first_version: int = 0
     # Whether the new version may replace old instances.
     promoted: bool = False
     is_rollback: bool = False
     failures: int = 0
     message: str = ""
-    # The ID that /v2 gave it, which the updates of one request share, and the version before
-    # that request, or 0 if it created the job.
+    # The Marathon deployment ID, which all updates of one /v2 request share. `origin` is the job's
+    # version before that request, or 0 if the request created the job.
     deployment: str = ""
     origin: int = 0
     # The update waits for the lower steps of its deployment. Step -1 deletes the job.
     step: int = field(default=0, metadata=FORMAT_5)
     # The indices at which a Marathon app without a health check has exited with code 0.
     finished: set[int] = field(default_factory=set, init=False)
-    # The most instances that have counted, and when that number last grew.
+    # The highest number of stable new instances so far, and when the update last made progress.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)
     # Whether old instances were shutting down in the latest round.
@@ -405,12 +410,12 @@ class Update:
 
 
 class Slot(NamedTuple):
-    """An instance to place, and what limits its agents beyond the job's rules."""
+    """An instance to place, with placement constraints in addition to the job's rules."""
 
     instance: int
     agent_id: str = ""
     avoid: frozenset[str] = NO_AGENTS
-    # Only agents whose maintenance starts later than this will do.
+    # Only agents whose maintenance starts later than this are eligible.
     up_until_s: float = -math.inf
     # The agent that the instance has to leave.
     leaves: str = ""
@@ -424,7 +429,7 @@ class Want:
     run: Run | None
     slots: list[Slot]
     more: Sequence[int] = range(0)
-    # What their templates read, as in `TaskTemplates.endpoints`.
+    # The endpoints for the instances' templates, as in `TaskTemplates.endpoints`.
     endpoints: str = ""
 
     @property
@@ -460,13 +465,13 @@ class Job:
     schedule_set_s: float = 0.0
     scheduled_until_s: float = 0.0
     last_success_s: float | None = None
-    # Of the latest run that succeeded or failed.
+    # The state of the latest run that succeeded or failed.
     last_result: str | None = None
     # Totals of failed attempts and of runs by outcome.
     totals: dict[str, int] = field(default_factory=dict)
-    # The successes of each parent, by job ID, when the last run started.
+    # Each parent's number of successful runs when this job's last run started, by parent ID.
     seen: dict[str, int] = field(default_factory=dict)
-    # The version and run that recent request IDs led to.
+    # The resulting version and run of each recent request, by request ID, to detect retries.
     requests: dict[str, list[Any]] = field(default_factory=dict)
     events: list[dict[str, Any]] = field(default_factory=list)
     ended: list[dict[str, Any]] = field(default_factory=list)
@@ -479,17 +484,17 @@ class Job:
     retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
     update: Update | None = field(default=None, init=False)
     submission: Submission | None = field(default=None, init=False)
-    # The outcome of the latest round.
+    # The instances that may start and the instances that must wait, as of the latest round.
     wants: list[Want] = field(default_factory=list, init=False)
     waits: list[Wait] = field(default_factory=list, init=False)
     matching_agents: int | None = field(default=None, init=False)
-    # The Unix time for which the schedule has been waiting, without a restart or a clock jump.
+    # The next scheduled Unix time that the job waits for. A restart or a clock jump resets it.
     awaited_s: float | None = field(default=None, init=False)
-    # Since when it has had wants without launching anything.
+    # The time since which the job has had instances to place without launching any.
     starved_s: float = field(default=math.inf, init=False)
     # The rank that a batch job has while a service waits for it.
     inherited: Rank | None = field(default=None, init=False)
-    # When the latest of its tasks ended.
+    # When a task of the job last ended.
     freed_s: float = field(default=-math.inf, init=False)
     # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.
     vacating: bool = field(default=False, init=False)

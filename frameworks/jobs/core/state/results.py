@@ -16,7 +16,7 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if (run := job.runs.get(attempt.run)) is None or run.submission is None:
         return
     if job.version_of(attempt).spec.task.gang:
-        # Any other end of a gang comes with a verdict.
+        # A gang that was not stopped gets its result from `record_verdict`.
         if attempt.index == 0 and run.state == "stopped":
             _store(s, job, attempt, status, "cancelled", "cancelled")
     elif (attempt.run, attempt.revision, attempt.index) in job.retries and run.end_s is None:

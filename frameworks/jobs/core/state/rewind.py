@@ -43,7 +43,7 @@ class Rewind:
 
     Attributes:
         id: The rewind that the stored jobs have been adjusted to.
-        hold: Why no job may launch or kill a task now, if that is so.
+        hold: Why no job may launch or kill a task now, or "" if there is no hold.
         held_runs: By job ID, the number of the last run that waits for `job start`.
         orphans: By job name and task ID. An entry counts only while its framework lists the orphan.
         alive: The IDs of the stored attempts that agents have reported as running.

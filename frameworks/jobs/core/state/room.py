@@ -1,4 +1,4 @@
-"""One framework's view of the agents, less what its unanswered commits claim."""
+"""One framework's view of the agents' free resources, minus the claims of its pending commits."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _missing_support(task: TaskSpec, agent: AgentInfo) -> str:
 
 
 class Room:
-    """What a role can claim in one `CellView`."""
+    """The resources that a role can claim in one `CellView`."""
 
     def __init__(
         self, view: CellView, role: str, commits: Iterable[OpenCommit], previous: Room | None
@@ -64,13 +64,16 @@ class Room:
         return other
 
     def idle(self) -> Room:
-        """Return the room that there would be without any tasks."""
+        """Return a copy in which the agents run no tasks."""
         other = Room(self.view, self.role, (), self)
         other._free = {a.id: EMPTY if self.view.is_surplus(a) else self.total(a) for a in self.view}
         return other
 
     def suits_system_jobs(self, agent: CellAgent) -> bool:
-        """Return whether a system job should run on an agent. A GPU surplus may never appear."""
+        """Return whether a system job should run on an agent.
+
+        Agents that offer only their GPU surplus are excluded, because a surplus may never appear.
+        """
         return bool(agent.roles) and not agent.inactive and not self.view.is_surplus(agent)
 
     def attributes(self, agent: CellAgent) -> Mapping[str, str]:
@@ -81,7 +84,7 @@ class Room:
         return found[1]
 
     def exclusion(self, task: TaskSpec, agent: CellAgent) -> str:
-        """Return why a task cannot use an agent whatever runs there, or an empty string."""
+        """Return why an agent's features or attributes rule out a task, or an empty string."""
         if reason := _missing_support(task, agent.info):
             return reason
         return task.rules.mismatch(self.attributes(agent)) if task.rules else ""
@@ -95,11 +98,11 @@ class Room:
         return self._lacking[needs]
 
     def total(self, agent: CellAgent) -> Resources:
-        """Return what the role could use on an agent if it were idle."""
+        """Return the resources that the role could use on an agent if it were idle."""
         return for_role(agent.total, self.role, refines=True)
 
     def free(self, agent: CellAgent) -> Resources:
-        """Return what the role can use on an agent now."""
+        """Return the resources that the role can use on an agent now."""
         found = self._free.get(agent.id)
         if found is None:
             found = self._free[agent.id] = for_role(agent.free, self.role, refines=True)
@@ -116,7 +119,10 @@ class Room:
         )
 
     def fitting(self, size: Resources) -> list[CellAgent]:
-        """Return the usable agents with room for a size, and some that claims have since filled."""
+        """Return the usable agents on which `size` fits.
+
+        The result is cached, so it may include agents that later claims have filled.
+        """
         if size not in self._fitting:
             active = (agent for agent in self.view if agent.roles and not agent.inactive)
             self._fitting[size] = [a for a in active if usable(self.free(a)).contains(size)]

@@ -19,7 +19,7 @@ _MIN_BYTES: Final = 256
 
 
 def mark(version: Version) -> None:
-    """Have a version store its larger secret files by their content."""
+    """Give a version's larger secret files content-addressed keys, so that jobs can share them."""
     version.shared_files = {
         path: store.SHARED_FILE + hashlib.sha256(f"{version.payer}:{data}".encode()).hexdigest()
         for path, data in version.secret_files.items()

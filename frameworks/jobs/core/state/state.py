@@ -28,7 +28,7 @@ MAX_MESSAGE: Final = 400
 # How long the cell stays watched after its last use.
 WATCH_LINGER_S: Final = 10.0
 SWEEP_S: Final = 10.0
-# How many waiting submissions compete for resources: of one shape, and of one framework.
+# The most submissions that compete for resources at one time, per shape and per framework.
 SHAPE_WIDTH: Final = 16
 FRAMEWORK_WIDTH: Final = 400
 
@@ -49,7 +49,7 @@ def _keeps_uploads(job: Job, version: Version) -> bool:
     has_files, run = bool(version.document.get("files")), job.last_run
     if job.submission is None or run is None:
         return has_files
-    # A new submission could not skip the indices that have succeeded.
+    # Keep the uploads for a requeue, which unlike a new submission skips successful indices.
     return run.state != "succeeded" and (has_files or run.succeeded > 0)
 
 
@@ -173,7 +173,7 @@ class State:
         self.save(job)
 
     def wake(self, job: Job, at_s: float | None = None) -> None:
-        """Look at a job in the next round, or no later than `at_s`."""
+        """Reconcile a job in the next round, or no later than `at_s`."""
         if at_s is None:
             self.dirty[job] = None
         else:
@@ -240,7 +240,10 @@ class State:
         self.journal.seal()
 
     def set_stale(self, framework: Framework, task_id: str, agent_id: str | None) -> None:
-        """Record that a task must be killed if it returns, or with None forget it."""
+        """Record that a task must be killed if it returns.
+
+        If `agent_id` is None, delete the record.
+        """
         if agent_id is None:
             del framework.stale[task_id]
         else:

@@ -37,7 +37,7 @@ MAX_BYTES: Final = 32 * 1024 * 1024
 MAX_OWNER_BYTES: Final = 8 * 1024 * 1024
 # Changes are merged into one write up to this size, which is well within the registry's limit.
 _WRITE_BYTES: Final = 256 * 1024
-# ZooKeeper may rewrite a whole bucket for each key.
+# Limits the keys per write, because the ZooKeeper store may rewrite a whole bucket for each key.
 _WRITE_KEYS: Final = 32
 
 Part: TypeAlias = Version | Run | Attempt | Retry | Update
@@ -195,7 +195,7 @@ class Journal:
         return self._sizes.get(key, 0)
 
     def seal(self) -> None:
-        """Mark the current state as one from which a restart can continue."""
+        """End the current atomic group of changes. The state must be consistent for a restart."""
         if not self._group:
             return
         if (needed := max(map(_format_of, self._group.values()))) > self._format:

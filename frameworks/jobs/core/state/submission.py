@@ -47,7 +47,7 @@ class Submission:
     role: str
     user: str
     submit_s: float
-    # Of one task.
+    # The resources of each task.
     resources: dict[str, float]
     owner: str | None = None
     # The number of indices, and of tasks for each index. Only a gang has several members.
@@ -56,13 +56,13 @@ class Submission:
     timeout_s: float | None = None
     details: dict[str, str] | None = None
     request_id: str = ""
-    # Of the definition, to notice a request ID that is used for another job.
+    # A checksum of the definition, to detect a request ID that is reused for a different job.
     checksum: int = 0
     # Whether the client chose the job's name, so that `GET /jobs` always lists the job.
     is_named: bool = False
-    # Triples of a number, an index or None, and an outcome. Emptied once all of them hold.
+    # The dependencies, as (submission number, index or None, outcome). Cleared once all are met.
     after: Sequence[Sequence[Any]] = ()
-    # The token of its tasks: None if they get none, and empty once the submission has ended.
+    # The credential for the submission's tasks: None if they get none, and "" after the end.
     token: str | None = field(default=None, repr=False)
     # The hosts of a gang's latest launch, by rank.
     hosts: Sequence[str] = ()
@@ -70,14 +70,14 @@ class Submission:
     cancel_s: float | None = None
     cancel_cause: str = "cancelled"
     cancel_message: str = ""
-    # Set when its last task has ended.
+    # Set when the submission's last task has ended.
     end_s: float | None = None
     state: str = ""
     message: str = ""
     results: dict[int, Result] = field(default_factory=dict, init=False)
-    # Roughly the bytes of its own record.
+    # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)
-    # The ledger's count of changes when it last changed.
+    # The value of the ledger's change counter when this submission last changed.
     stamp: int = field(default=0, init=False)
 
     @property

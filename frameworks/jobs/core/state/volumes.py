@@ -43,7 +43,7 @@ class Location:
 
     @property
     def key(self) -> str:
-        """The key in the registry. Principals can contain any character."""
+        """The registry key, which is a hash because principals can contain any character."""
         identity = store.encode([self.owner, self.role, self.id])
         return VOLUME + hashlib.sha256(identity).hexdigest()[:32]
 
@@ -73,7 +73,7 @@ class Locations:
         return (each for _, group in sorted(self._by_id.items()) for each in group)
 
     def with_id(self, volume_id: str) -> list[Location]:
-        """Return the volumes of all owners and roles that have an ID."""
+        """Return the volumes with this ID, across all owners and roles."""
         return list(self._by_id.get(volume_id, ()))
 
     def save(self, journal: store.Journal, location: Location) -> None:

@@ -20,12 +20,12 @@ _REASON: Final = "waits behind the owner's earlier submissions"
 
 
 def withhold(s: State, job: Job) -> None:
-    """Turn a submission's want into a wait, unless the submission is at the front."""
+    """Keep a submission from launching tasks until it reaches the front of its queue."""
     if job.submission is None:
         return
     want = next((each for each in job.wants if each.run and each.run.submission), None)
     if want is None or job.inherited or not rights.may_launch(s, job, want.version):
-        # If the master rejects a commit, the job needs its place again.
+        # Stay in the queue while a commit is pending, because the master may reject the commit.
         if not _is_committing(s, job):
             s.shape_lines.leave(job)
             s.framework_lines.leave(job)
@@ -50,7 +50,7 @@ def _shape(job: Job, want: Want) -> Hashable:
     """Return everything that decides where and when the master lets a want's tasks start."""
     spec, task = want.version.spec, want.version.spec.task
     if task.volume or task.rules.max_per:
-        # Its own tasks or volume may hold it up.
+        # The job's own tasks or volume may block it, so give the job a line of its own.
         return job.id
     rules = tuple(task.rules.require.items()), tuple(task.rules.avoid.items())
     agents = task.size, rules, task.runtime, task.features, task.gang and (task.gang, len(want))

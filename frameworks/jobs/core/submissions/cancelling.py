@@ -19,7 +19,7 @@ def cancel_all(s: State, job: Job, reason: str, cause: str = "cancelled") -> Non
 
 
 def cancel(s: State, job: Job, chosen: int, reason: str) -> None:
-    """Cancel an index set of an active array. Each write leaves a consistent run."""
+    """Cancel the indices in `chosen` of an active array. The run is consistent after each write."""
     run = job.runs[RUN]
     _note(s, job, reason, "cancelled")
     if fresh := run.fresh_set() & chosen:

@@ -26,7 +26,8 @@ def withhold(s: State, job: Job) -> None:
         return
     unmet = []
     for number, index, outcome in submission.after:
-        # A submission that has left the history did not cancel this one when it ended.
+        # A dependency that has left the history was met, or this submission would have been
+        # cancelled.
         if (parent := s.ledger.all.get(number)) is None:
             continue
         state = parent.state if index is None else Progress(s, parent).state_of(index)

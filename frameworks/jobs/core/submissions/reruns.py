@@ -36,7 +36,7 @@ def unsuccessful(job: Job, run: Run) -> int:
 
 
 def check(job: Job, run: Run, chosen: int) -> None:
-    """Raise Conflict unless an index set of ended indices can run again now."""
+    """Raise Conflict unless the ended indices in the index set `chosen` can run again now."""
     spec, what = version_for(job, run).spec, f"run {run.number} of job {job.name!r}"
     if spec.instances != run.instances:
         raise Conflict(f"{what} has {run.instances} indices, but the job now has {spec.instances}")
@@ -87,7 +87,7 @@ def _set_failed(run: Run, failed: int) -> None:
 
 
 def void_results(s: State, job: Job) -> None:
-    """Mark the old results of requeued indices, which must not show if those are cancelled.
+    """Reset the results of requeued indices, so that a cancelled index shows no old result.
 
     This takes a write per index, so it follows the atomic write of the request.
     """

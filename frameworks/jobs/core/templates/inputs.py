@@ -11,7 +11,7 @@ from mesos_py.base.human_units import format_size
 from mesos_py.model.templates import MAX_ENDPOINT_BYTES
 from mesos_py.security.authorization.actions import Action
 
-# A change of the ACLs can hide or reveal a job.
+# How often to read the endpoints again, because an ACL change can hide or reveal a job.
 _RECHECK_S: Final = 60.0
 _EMPTY: Final = "[]"
 TOO_LARGE: Final = f"templates: their endpoints exceed {format_size(MAX_ENDPOINT_BYTES)}"
@@ -56,7 +56,7 @@ def obstacle(s: State, job: Job, version: Version) -> str:
 
 
 def supply(s: State, job: Job) -> None:
-    """Give the job's wants their endpoints, and turn those that lack one into waits."""
+    """Attach the templates' endpoints to `job.wants`. Instances wait if an endpoint is missing."""
     for want in [each for each in job.wants if each.version.spec.task.templates]:
         if reason := obstacle(s, job, want.version):
             job.wants.remove(want)

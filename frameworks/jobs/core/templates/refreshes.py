@@ -37,7 +37,8 @@ def _refresh(s: State, job: Job, running: list[Attempt], endpoints: str) -> None
     due: dict[tuple[str, str, str], dict[str, Rendering]] = defaultdict(dict)
     for each in running:
         if (state := each.rendering) is None or state.digest != digest:
-            # The round tells a late answer from the one for endpoints that have come back.
+            # Endpoints can return to an earlier value. Include the round in the token, so that a
+            # late response to the earlier refresh is ignored.
             token = f"{digest}.{s.round}"
             state = each.rendering = Rendering(digest, token, state.problem if state else "")
         if len(endpoints) > templates.MAX_ENDPOINT_BYTES:
@@ -64,7 +65,7 @@ def _refresh(s: State, job: Job, running: list[Attempt], endpoints: str) -> None
 
 
 def on_message(s: State, framework: Framework, message: Event.Message) -> None:
-    """Apply an agent's results. A task with a problem stays due, because the problem may pass."""
+    """Apply an agent's rendering results. Failures are retried, because they may be temporary."""
     try:
         results = templates.decode_results(message.data)
     except InvalidValue:

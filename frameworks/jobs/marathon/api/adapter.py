@@ -88,7 +88,7 @@ class Adapter:
 
     @property
     def changes(self) -> int:
-        """A number that grows whenever a stream may have news."""
+        """A counter that increases whenever an event is added for the event streams."""
         return self._events.log.count if self._events else 0
 
     def handle(self, call: Call) -> Response | Json:
@@ -129,7 +129,7 @@ class Adapter:
         if path in ("/info", "/leader"):
             # The master answers GET itself.
             raise not_allowed(call.method, "GET")
-        # go-marathon takes any 5xx for a dead server, and 404 for a missing feature.
+        # Reply 404 for unsupported routes, because go-marathon treats any 5xx as a dead server.
         raise Refusal(404, f"{call.method} {shown(call.path)} is not served by mesos-py")
 
     def _read_events(self, call: Call) -> Json:

@@ -89,7 +89,7 @@ class Batch:
             if name in call.state.jobs:
                 proposals.require_editor(call.caller, call.state.jobs[name])
             if job and job.stopped and given.get("instances") in ((0, None) if partial else (0,)):
-                # It shows 0 instances, but `job start` needs its own count.
+                # A stopped app is shown with 0 instances. Keep its real count for `job start`.
                 given = given | {"instances": job.instances}
                 self._stay_stopped.add(job)
             if not (job or given.get("role")) and self.enforced.get(top := name.partition("/")[0]):
@@ -141,8 +141,8 @@ class Batch:
             raise invalid(
                 [InvalidValue(field, error.value, error.reason)], f"/{spec.name}"
             ) from None
-        # Scripts change a label to make Marathon pull an image again. An app that is created
-        # again needs a new version too, so that its group's history shows the gap.
+        # Force a new revision. Scripts change a label to make Marathon pull an image again. An app
+        # that is created again needs a new version too, so that its group's history shows the gap.
         if job.deleting or _is_relabelled(job, proposal.version):
             proposal.version.revision = 0
             access.require_space(call.state, job, proposal.version)
@@ -205,7 +205,10 @@ class Batch:
         return self._steps.get(job.name, 0) + bool(self._deleted)
 
     def commit(self) -> Response:
-        """Start the deployment. An app that it would not change stays in its running one."""
+        """Start the deployment, and return the reply.
+
+        If nothing changes, the reply names a deployment that is already running, if there is one.
+        """
         call, s, new = self._call, self._call.state, self._changed()
         time_s = self._version_time_s()
         is_repeat = not (new or self._deleted or self.groups)
@@ -249,7 +252,7 @@ class Batch:
 
     @property
     def user(self) -> str:
-        """A Unix user whose viewers may learn of the deployment."""
+        """The Unix user whose apps a caller must be allowed to view to see this deployment."""
         users = [each.version.user for each in self._proposals]
         users += [job.current.user for job in self._deleted]
         users += [each.user for each in self.groups.values() if each]
@@ -299,14 +302,17 @@ def _is_new(job: Job) -> bool:
 
 
 def _is_relabelled(job: Job, version: Version) -> bool:
-    """Return whether the tasks that a version would keep have other label variables."""
+    """Return whether a version changes labels that running tasks have as environment variables."""
     same = (each for each in reversed(job.versions.values()) if each.revision == version.revision)
     spec = version.spec
     return spec.task.compat_env == "marathon" and next(same, version).spec.labels != spec.labels
 
 
 def _suspends_crash_loop(proposal: proposals.Proposal) -> bool:
-    """Return whether an app goes to 0 during a deployment that Marathon would have completed."""
+    """Return whether a crashing app without a health check is being scaled to 0 instances.
+
+    Marathon would already consider the deployment of such an app complete.
+    """
     job = proposal.job
     has_crashed = job.update is not None and job.update.failures > 0
     return has_crashed and job.spec.task.health is None and not proposal.version.spec.instances

@@ -50,7 +50,7 @@ class Call:
     accept: str = ""
     warnings: list[str] = field(default_factory=list)
     store: GroupStore = field(default_factory=GroupStore)
-    # Events that no change of an app causes: the Unix user concerned, the type and the content.
+    # Extra events that do not come from a change to an app, as (Unix user, type, content).
     events: list[tuple[str, str, Json]] = field(default_factory=list)
 
     @property

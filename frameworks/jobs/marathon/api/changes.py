@@ -122,7 +122,10 @@ def _undo(call: Call, deployment_id: str, jobs: list[Job]) -> Response:
 
 
 def _undo_target(job: Job) -> Version | None:
-    """Return the version before the latest deployment or, if that never worked, one that did."""
+    """Return the version to restore when the latest deployment is undone.
+
+    That is the version before the deployment or, if it never became stable, a stable version.
+    """
     update = job.update
     assert update is not None
     # An update from `job apply` has no recorded origin.
@@ -131,7 +134,7 @@ def _undo_target(job: Job) -> Version | None:
     if origin is not None and rollbacks.has_worked(job, origin):
         return origin
     stable = [each for each in job.versions.values() if each.stable]
-    # A deployment that repeats a stable version has no earlier stable one.
+    # Fall back to any stable version, for a deployment that repeats the first stable version.
     earlier = [each for each in stable if each.number <= number] or stable
     return earlier[-1] if earlier else origin if update.deployment else None
 

@@ -37,7 +37,7 @@ def app_of(job: Job, version: Version) -> Json:
 
 
 def describe(job: Job, version: Version, *, whole: bool = True) -> Json:
-    """Return a definition with its version, and unless `whole` without its private fields."""
+    """Return an app's definition and version. Private fields are included only with `whole`."""
     changed = version
     while (earlier := job.versions.get(changed.number - 1)) and _only_scales(earlier, changed):
         changed = earlier

@@ -42,7 +42,10 @@ class Deployment(NamedTuple):
 
     @property
     def is_listed(self) -> bool:
-        """Whether it is unfinished. Scripts take a deployment's disappearance for success."""
+        """Whether the deployment is listed.
+
+        A failing deployment stays listed, because scripts treat its disappearance as success.
+        """
         return self.phase in ("running", "failing")
 
 
@@ -91,7 +94,10 @@ def references(jobs: Iterable[Job]) -> list[Json]:
 
 
 def require_unlocked(call: Call, jobs: Iterable[Job], *, force: bool = False) -> None:
-    """Refuse to supersede a deployment. `force` is the default of that parameter."""
+    """Raise Refusal if an app has a deployment in progress, unless the request forces the change.
+
+    `force` is the default for the request's `force` parameter.
+    """
     if not call.flag("force", force) and (locks := references(jobs)):
         text = "App is locked by one or more deployments. Add ?force=true to supersede them."
         raise Refusal(409, text, deployments=locks)
@@ -109,7 +115,7 @@ def steps(parts: Sequence[Deployment]) -> list[Json]:
     found: dict[float, list[Json]] = {}
     for each in parts:
         if each.action == _START:
-            # After the deletions, and before step 0.
+            # New apps start in a step of their own, between the deletions and step 0.
             found.setdefault(STOP_STEP / 2, []).append({"action": _START, "app": each.app})
         action = _SCALE if each.action == _START else each.action
         found.setdefault(each.step, []).append({"action": action, "app": each.app})

@@ -16,7 +16,11 @@ MAX_REPLY_BYTES: Final = 512 * 1024
 
 
 class Event(NamedTuple):
-    """An event's frame for those who may read the apps of `user`, and for load balancers."""
+    """An encoded event in two forms.
+
+    `whole` is for callers who may read the apps of `user`. `public` omits private fields, and is
+    for load balancers.
+    """
 
     kind: str
     user: str

@@ -48,7 +48,7 @@ class Events:
         return {"revision": self.log.revision, "frames": "".join(frames)}
 
     def publish(self, call: Call | None = None) -> None:
-        """Add the events of all noted records, which `call` changed if it is given."""
+        """Add events for all changed records. `call` is the request that changed them, if any."""
         changed, self._changed = self._changed, {}
         current = {job: deployments.latest(job) for job in changed}
         # All parts of a deployment must be known before one of them can complete it.
@@ -103,7 +103,7 @@ class Events:
             self._add(job, "deployment_failed", outcome, private={"reason": reason})
 
     def _report_task(self, job: Job, attempt: Attempt) -> None:
-        # The master may still reject a launch that it has not reported.
+        # Send no event until the task has a status, because the master may still reject the launch.
         if attempt.reported is None and attempt not in self._tasks:
             return
         was_state, was_healthy = self._tasks.pop(attempt, ("", None))

@@ -155,7 +155,7 @@ def _define(call: Call, batch: Batch, top: str, given: Json) -> None:
 def _declare(call: Call, batch: Batch, tree: group_bodies.Tree, implied: set[str]) -> None:
     """Plan the records of a body's groups. `implied` holds the groups that have apps already."""
     visible, stored = call.groups(), call.store.current()
-    # A group belongs to the owner of its apps, and to the caller if that is one of several.
+    # A group belongs to the owner of its apps. If there are several owners, prefer the caller.
     versions = sorted(batch.versions.values(), key=lambda each: each.owner == call.caller.principal)
     members = {group: each for each in versions for group in parents(each.spec.name)}
     for name, fields in tree.groups.items():
@@ -203,7 +203,7 @@ def _restore_app(call: Call, batch: Batch, version: Version) -> None:
     if (job := call.get(version.spec.name)) is None:
         call.caller.require(Action.TEARDOWN_FRAMEWORKS, version.owner)
     elif job.stopped and changes.is_current(job, version):
-        return  # `job stop` adds no version, so a rollback of other apps must not undo it.
+        return  # `job stop` adds no version, so a group rollback must not restart the stopped app.
     batch.restore(version)
 
 

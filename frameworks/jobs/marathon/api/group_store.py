@@ -51,7 +51,7 @@ class Record:
 
 
 class Span(NamedTuple):
-    """A period in which an app had one version, or with None, versions that are not known."""
+    """A period during which an app had one version. `version` is None if it is no longer known."""
 
     name: str
     since_s: float
@@ -71,14 +71,17 @@ def parents(name: str) -> Iterator[str]:
 
 
 def spans_of(job: Job, removed_s: float) -> Iterator[Span]:
-    """Yield an app's history since a group's change last removed an app of its name."""
+    """Yield the periods of an app's versions since `removed_s`.
+
+    `removed_s` is when a group change last removed an app of the same name.
+    """
     versions = list(job.versions.values())
     known_s, number = 0.0, 0
     for version in versions:
         if version.number != number + 1 and version.time_s > removed_s:
             yield Span(job.name, max(known_s, removed_s), version.time_s, None)
         number, successor = version.number, job.versions.get(version.number + 1)
-        # If the successor is pruned, the time of its creation is not known either.
+        # If the next version was pruned, it is unknown how long this version was current.
         known_s = successor.time_s if successor else math.nextafter(version.time_s, math.inf)
         if version is job.current:
             yield Span(job.name, version.time_s, math.inf, version)
@@ -174,6 +177,6 @@ class GroupStore:
 
 
 def _may_outlive_job(version: Version) -> bool:
-    # Deleting a job must erase its secrets, and releases its uploads.
+    # Deleting a job erases its secrets and releases its uploads, so such versions are not kept.
     secrets = version.secret_env or version.secret_files or version.registry_config
     return not (secrets or version.uploads)

@@ -21,7 +21,7 @@ from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
 
 MAX_LISTED_VERSIONS: Final = 50
-# A group may have "versions" in its path, but no name contains a colon.
+# A version is a timestamp. Its colon tells it apart from a member of a group named "versions".
 VERSION_PATH: Final = re.compile(r"(?:(.+)/)?versions/([^/:]*:[^/]*)")
 _EMBEDS: Final = frozenset({"group.apps", "group.groups", "group.pods"})
 

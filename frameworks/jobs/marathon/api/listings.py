@@ -62,7 +62,7 @@ def _queued(call: Call, job: Job) -> Json:
         "count": waits.count(s, job),
         "delay": {"timeLeftSeconds": left_s, "overdue": not left_s},
         "since": timestamp(max(job.current.time_s, ended_s)),
-        # Jobs are placed without offers.
+        # The offer statistics are empty, because jobs are placed without offers.
         "processedOffersSummary": {
             "processedOffersCount": 0,
             "unusedOffersCount": 0,

@@ -40,7 +40,7 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
         _keep_volume(job, document, report)
         if job.stopped:
             document["instances"] = app["instances"]
-        # A job file may have settings that the converter would refuse.
+        # Ignore refusals that the stored job already causes, since job files allow more settings.
         tolerated = {each.message for each in known.refusals}
         report.refusals[:] = [each for each in report.refusals if each.message not in tolerated]
     if not report.refusals:
@@ -85,7 +85,8 @@ def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> J
     """Apply only what differs between two conversions, so that job-only settings stay."""
     changed = {key for key in before | after if before.get(key) != after.get(key)} - {"update"}
     if "ports" in changed:
-        # The defaults of these depend on the ports. A named Docker network appears as a bridge.
+        # The defaults of `health` and `network` depend on the ports. Keep a named Docker network,
+        # which the app shows only as a bridge.
         changed.add("health")
         if document.get("network") in (None, "host", "bridge"):
             changed.add("network")
@@ -123,7 +124,10 @@ def defaults_for(caller: Caller, job: Job | None) -> Json:
 
 
 def _first_granted(caller: Caller, action: Action) -> str | None:
-    """Return the first object that the ACLs allow by name, because clients send no defaults."""
+    """Return the first role or user that the ACLs grant to the caller by name.
+
+    The result serves as a default, because Marathon clients send none.
+    """
     rules = caller.policy.authorizer.rules.get(action, ())
     own = (rule for rule in rules if rule.principals.matches(caller.principal))
     names = (name for rule in own for name in sorted(rule.objects.values or ()))

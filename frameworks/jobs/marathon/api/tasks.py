@@ -27,7 +27,7 @@ def state_of(attempt: Attempt) -> str:
 
 @functools.lru_cache(maxsize=16384)
 def addresses(host: str) -> tuple[Json, ...]:
-    """Return a task's `ipAddresses`, which are known only if its agent is named by one."""
+    """Return a task's `ipAddresses`, which is empty unless `host` is an IP address."""
     try:
         return ({"ipAddress": host, "protocol": f"IPv{ipaddress.ip_address(host).version}"},)
     except ValueError:
@@ -66,7 +66,7 @@ def _in_order(attempts: Iterable[Attempt]) -> list[Attempt]:
 
 
 def _health(attempt: Attempt, started: str) -> Json:
-    # Agents report only changes of health, so the launch stands for the time of each check.
+    # Agents do not report each health check, so use the launch time for all timestamps.
     return {
         "instanceId": attempt.task_id,
         "alive": attempt.ready,

@@ -169,7 +169,8 @@ def _trigger(raw: Json, given: Json, now_s: float, report: Report) -> Json:
         if interval:
             report.warn("schedule", "ignored with parents, as in Chronos")
     elif interval is None and not (is_empty(raw.get("schedule")) and is_empty(raw.get("parents"))):
-        # Dropping the trigger must not make the job run at once.
+        # The trigger was refused or dropped. Pause the job, or it would run as soon as it is
+        # applied.
         return {"paused": True}
     elif interval is None or (interval.runs == 1 and interval.start is None):
         if not given["disabled"]:

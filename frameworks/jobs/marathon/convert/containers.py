@@ -1,4 +1,4 @@
-"""Convert Docker settings and volumes, which the three sources write alike."""
+"""Convert the Docker settings and volumes of Marathon, Chronos and Metronome."""
 
 from __future__ import annotations
 

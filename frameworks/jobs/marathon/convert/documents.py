@@ -16,7 +16,7 @@ from mesos_py.errors import InvalidValue, shortened, shown
 MAX_DEFINITIONS: Final = 20_000
 # Leaves room for the owner, role and other fields that are stored with a definition.
 MAX_JOB_BYTES: Final = MAX_DEFINITION_BYTES - 1024
-# The first row with a key in the object decides.
+# The keys that identify each input format. The first row that matches any key wins.
 _SIGNS: Final = (
     ("metronome", {"run", "schedules"}),
     ("chronos", {"schedule", "parents"}),

@@ -36,7 +36,7 @@ _READ_GROUP: Final = record(_GROUP)
 
 
 class _Scope(NamedTuple):
-    """What a group passes to its members. A dependency is its declarer's ID and its text."""
+    """The settings that a group's members inherit. Dependencies are (declaring ID, path) pairs."""
 
     id: str = "/"
     dependencies: tuple[tuple[str, str], ...] = ()
@@ -113,7 +113,7 @@ class Tree:
         # Files resolve ".." against either the declarer or its group, so use what exists.
         for each in (usual, apps.absolute(posixpath.dirname(declarer), path)):
             if each in self._members:
-                # One too many is enough to refuse the dependency.
+                # Truncate a large group. One entry above the limit is enough to fail validation.
                 return self._members[each][: MAX_PARENTS + 1]
         return [usual]
 

@@ -66,7 +66,7 @@ def interval(where: str, value: object, report: Report) -> Interval:
     except ValueError:
         raise InvalidValue(where, value, "must start at a time like 2030-01-01T02:00:00Z") from None
     if runs in (0, 1):
-        # The period never elapses, so even a year will do.
+        # With at most one run, the period is unused, so accept any period, even years.
         return Interval(runs, start, _DAY_S, False)
     if not (every_s := period_s(where, period, report)):
         raise InvalidValue(where, value, "must have a period of at least 1 s")
@@ -120,7 +120,7 @@ def _has_daylight_saving(zone: str, now_s: float) -> bool:
 
 def _cron(given: Interval, start: datetime, now_s: float) -> str | None:
     weekday = {_DAY_S: "*", _WEEK_S: str(start.isoweekday() % 7)}.get(given.every_s)
-    # Cron can neither count runs nor wait for a start.
+    # A cron expression cannot limit the number of runs or have a future start date.
     if weekday is None or given.runs or start.timestamp() - given.every_s > now_s:
         return None
     return f"{start.minute} {start.hour} * * {weekday}"

@@ -111,7 +111,7 @@ def _masked(value: object) -> object:
 
 
 def object_(where: str, value: object, _: Report) -> Json:
-    """Read an object without its fields."""
+    """Read a JSON object without validating its fields."""
     found = fields.json_object(where, _masked(value))
     if len(found) > MAX_ENTRIES:
         raise InvalidValue(where, f"{len(found)} keys", f"must have at most {MAX_ENTRIES}")
@@ -164,7 +164,7 @@ def _unquoted(value: object) -> Any:
 
 
 def number(high: int = MAX_INT) -> Reader:
-    """Read a number from 0, which may be quoted."""
+    """Return a reader for a number from 0 to `high`, which may be quoted."""
 
     def reader(where: str, value: object, _: Report) -> float:
         try:

@@ -1,4 +1,4 @@
-"""Convert commands, resources, variables and URIs, which the three sources write alike."""
+"""Convert the commands, resources, variables and URIs of Marathon, Chronos and Metronome."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ def handle(
     body: object,
     scope: int | None,
 ) -> Json:
-    """Answer a request. With `scope`, refuse all that does not concern that submission."""
+    """Handle a request. If `scope` is set, allow access only to the submission with that number."""
     s = scheduler.state
     number, _, action = path.removeprefix("/submissions/").partition(":")
     if (method, path) == ("GET", "/submissions"):

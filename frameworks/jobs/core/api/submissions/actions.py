@@ -154,7 +154,7 @@ def _note(call: _Call) -> Json:
     return {"count": min(len(tasks), len(call.indices))}
 
 
-# The handler and its own input fields, by action.
+# Maps each action to its handler and the body fields that the handler accepts.
 ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
     "cancel": (_cancel, ("grace",)),
     "requeue": (_requeue, ("failed",)),

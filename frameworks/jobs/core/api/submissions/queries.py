@@ -19,7 +19,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
 MAX_NUMBER: Final = 10**12 - 1
-# A page is built in one round, during which nothing is scheduled.
+# Limits the page size, because scheduling pauses while a page is built.
 PAGE_RECORDS: Final = 12_000
 # A submission with long details counts as several records.
 _BYTES_PER_RECORD: Final = 1024
@@ -61,7 +61,8 @@ def _candidates(
 ) -> Iterable[Submission]:
     if "number" not in query:
         if scope is not None:
-            # A partial list would look like the end of the owner's other submissions.
+            # Refuse instead of filtering, or the owner's other submissions would seem to have
+            # ended.
             raise out_of_scope(caller, "all submissions", scope)
         return s.ledger.all.values()
     found = {}
@@ -106,7 +107,7 @@ def _time(query: Mapping[str, str], key: str) -> float:
 def _page(
     viewer: Viewer, found: list[Submission], start: int, *, has_records: bool
 ) -> tuple[list[Json], int | None]:
-    """Return the rows from the index with the number `start` on, and where the next page starts."""
+    """Return one page of rows, beginning at number `start`, and the start of the next page."""
     room = PAGE_RECORDS
     rows: list[Json] = []
     for each in found:

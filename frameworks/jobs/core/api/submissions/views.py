@@ -13,7 +13,7 @@ from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import Progress
 from mesos_py.base.local_hosts import agent_name
 
-# An explanation looks at every agent.
+# The most submissions per reply whose wait is explained. Each explanation scans all agents.
 _MAX_EXPLAINED: Final = 20
 _LINE_FIELDS: Final = attrgetter("owner", "role", "user", "members", "resources", "timeout_s")
 
@@ -29,7 +29,10 @@ class Viewer:
         self._s, self._explained = s, 0
 
     def submission(self, submission: Submission, indices: range | None) -> Json:
-        """Return a submission with the records of some indices, or with None only their counts."""
+        """Return a submission's row, with a record for each index in `indices`.
+
+        If `indices` is None, the row has the number of indices in each state instead.
+        """
         progress = Progress(self._s, submission)
         view = _header(submission)
         view["state"] = progress.state
@@ -65,10 +68,11 @@ class DeltaViewer(Viewer):
         self._line: object = None
 
     def submission(self, submission: Submission, indices: range | None) -> Json:
-        """Return the changed keys of a submission's row, with None for the keys that it lacks."""
+        """Return the keys that differ from the previous row. A removed key has the value None."""
         before, line = self._before, self._line_of(submission)
         if line is not None and line == self._line:
-            # Most of a long listing waits in line, and building whole rows would triple its cost.
+            # Fast path for similar queued submissions, which make up most of a long listing.
+            # Building their full rows would triple the cost.
             row: Json = {"number": submission.number, "job": submission.job}
             row["submit_time"] = submission.submit_s
             if submission.name != before["name"] or submission.details != before.get("details"):
@@ -81,7 +85,11 @@ class DeltaViewer(Viewer):
         return row
 
     def _line_of(self, submission: Submission) -> object:
-        """Return what decides the rest of the row of an untouched, waiting job, or else None."""
+        """Return a key that is equal for queued submissions with nearly identical rows.
+
+        Such rows differ only in number, job, submit time, name and details. Return None for an
+        array, and for a submission that has dependencies, has run, or is not waiting.
+        """
         if submission.count > 1 or submission.hosts or submission.results or submission.after:
             return None
         job = self._s.ledger.job_of(submission)
