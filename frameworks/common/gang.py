@@ -30,9 +30,9 @@ class Placement(Enum):
 class GangRequest:
     """A request for `slots` slots of size `each`; a slot cannot span agents.
 
-    `per_agent` limits the slots on one agent (None for no limit). `same` names an attribute for
-    which the agents must have one value, or with `same_is_preferred` only should. Invalid arguments
-    raise InvalidValue.
+    `per_agent` limits the slots on one agent (None for no limit). `same` names an attribute whose
+    value must be the same on all of the gang's agents. `same_is_preferred` makes that a preference.
+    Invalid arguments raise InvalidValue.
     """
 
     slots: int
@@ -89,7 +89,8 @@ class GangRequest:
         """Return the slots to place on each agent, or None if the gang does not fit.
 
         The agents in `last_resort` get only the slots that fit nowhere else. `values` has the
-        agents' values of the attribute `same`. Of the values with room, the tightest is used.
+        agents' values of the attribute `same`. Agents are grouped by that value, and the gang goes
+        to the group that it fits most tightly.
         """
         fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
         if self.same:
@@ -152,7 +153,7 @@ class Gang:
         return sum(self.ask.slots_in(resources) for resources in self._held_by_agent().values())
 
     def conflicts(self, offer: GangOffer) -> bool:
-        """Return whether one launch could not combine the offer with those held on its agent."""
+        """Return whether the offer cannot be combined with the held offers of the same agent."""
         held = self._held.values()
         return any(each.agent_id == offer.agent_id and each.short != offer.short for each in held)
 
@@ -197,7 +198,7 @@ class Gang:
         return held
 
     def resources_of(self, offer_ids: Iterable[str]) -> Resources:
-        """Return the sum of those of the offers that are still held."""
+        """Return the total resources of the given offers, skipping any that are no longer held."""
         return total(self._held[each].resources for each in offer_ids if each in self._held)
 
     def complete(self, *, last_resort: bool = True) -> tuple[AgentSlots, ...] | None:

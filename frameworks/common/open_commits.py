@@ -12,7 +12,7 @@ from mesos_py.v1.cell_pb2 import CommitResult
 
 
 class OpenCommit(NamedTuple):
-    """The job and tasks of a commit, and its claims by agent, which the view does not show yet."""
+    """A pending commit. `claimed` has its resources by agent, which the cell view shows as free."""
 
     job: str
     task_ids: list[str]

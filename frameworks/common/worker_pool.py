@@ -20,7 +20,8 @@ ABSENT_S: Final = 15.0
 START_S: Final = 120.0
 # An engine counts as working for this long after its last task, which bridges short pauses.
 LINGER_S: Final = 10.0
-# Replacing a revoked idle worker at once would only get it revoked again.
+# The backoff before a revoked idle worker is replaced. An immediate replacement would be revoked
+# again.
 REGROW_FIRST_S: Final = 15.0
 REGROW_CAP_S: Final = 300.0
 

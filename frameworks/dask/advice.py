@@ -34,7 +34,7 @@ class Advice:
         log.warning("worker could not unpickle a task", worker=name, cause=cause, advice=advice)
 
     def shadowed(self, module: str) -> None:
-        """Report, once, a user's module that an installed one hides."""
+        """Warn once that an installed module shadows the user's module of the same name."""
         if module not in self._shadowed:
             self._shadowed.add(module)
             advice = "workers have already imported an installed module of that name; rename yours"

@@ -60,7 +60,7 @@ def _close_streams_on_cancel(listener: object) -> None:
 
 
 def _task_of(state: WorkerState) -> str:
-    """Return the task of a worker that shares it with others."""
+    """Return the name of a worker's task, for tasks that run several workers."""
     return str(state.name).rpartition("-")[0]
 
 
@@ -274,8 +274,8 @@ class MesosCluster(SpecCluster):
     ) -> Awaitable[None] | None:
         """Keep `n` workers or `jobs` tasks running, or enough for a total of `memory` or `cores`.
 
-        The largest of these counts, rounded up to whole tasks. Surplus workers move their data to
-        the others first. Lost workers are replaced.
+        If several arguments are given, the largest applies, rounded up to whole tasks. Surplus
+        workers move their data to the others first. Lost workers are replaced.
         """
         n = n or 0
         if memory is not None:
@@ -294,15 +294,16 @@ class MesosCluster(SpecCluster):
     scale_up = scale
 
     async def scale_down(self, workers: Iterable[str]) -> None:
-        """Remove tasks, by their or their workers' names, and lower the target accordingly."""
+        """Remove the tasks named by task or worker name, and lower the target accordingly."""
         names, retire = set(workers), set()
         running = names & {str(ws.name) for ws in self.scheduler.workers.values()}
         for task in self._pool.view.workers:
             own = set(self._sizing.worker_names(task.name))
             if task.name in names:
                 names = names - {task.name} | own
-            # `Adaptive` also names single workers that have not arrived, whose task it still needs.
-            # Among those that have not started, the pool drops the ones without a task first.
+            # `Adaptive` may name a single worker that has not connected, although the rest of its
+            # task is needed. Starting tasks are not retired by name either: lowering the target
+            # lets the pool drop unlaunched tasks first.
             if own & running or (own <= names and task.state != "starting"):
                 names -= own
                 retire.add(task.name)
@@ -364,7 +365,8 @@ class MesosCluster(SpecCluster):
 
     # --- SpecCluster hooks -----------------------------------------------------------------------
 
-    # The pool starts and stops `workers`, so the first three keep SpecCluster away from them.
+    # The pool starts and stops the workers. The next three overrides keep SpecCluster from doing
+    # so.
 
     def __await__(self) -> Generator[Any, Any, Self]:
         if self.status in (Status.created, Status.starting):
@@ -446,7 +448,7 @@ class MesosCluster(SpecCluster):
         if self.status == Status.running:
             log.warning("closing the Dask cluster", reason="its scheduler has shut down")
             self._pool.scale(0)
-            # SpecCluster would try to connect to it until the timeout.
+            # SpecCluster would try to connect to the closed scheduler until the timeout.
             self.shutdown_scheduler = False
             self.loop.add_callback(close)
 
@@ -498,7 +500,7 @@ class MesosCluster(SpecCluster):
             self._advice.out_of_memory(msg["worker"], reason)
         elif topic == worker.UNREADABLE_TOPIC:
             name = msg["name"]
-            # A worker that exits between two observations would count as a failed start.
+            # Record that the worker connected, or its quick exit would count as a failed start.
             self._observe(name if self._sizing.processes == 1 else name.rpartition("-")[0])
             self._advice.cannot_unpickle(name, msg["cause"])
         elif topic == worker.SHADOWED_TOPIC:

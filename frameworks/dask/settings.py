@@ -36,7 +36,7 @@ _REFUSED_OPTIONS: Final = {
     "scheduler_port": "is set by scheduler_options['port']",
     "security": "is set by the argument security",
 }
-# Scheduler and Worker pass these on to their base class.
+# The options that Dask's Scheduler and Worker pass on to their base class.
 _SERVER_OPTIONS: Final = (
     *("blocked_handlers", "connection_limit", "deserialize", "deserializers", "local_directory"),
     *("needs_workdir", "serializers", "timeout"),
@@ -155,10 +155,11 @@ def worker_settings(
         text = f"does not divide {cpus} CPUs evenly, so each task runs only {threads} threads"
         warnings.warn(f"processes={sizing.processes} {text}", stacklevel=3)
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
-    # The nanny would replace whole sections with its `config`, and not apply it to itself.
+    # Merge `config` here. The nanny would replace whole sections, and only for its worker.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
     if assigned := sizing.worker_resources:
-        # The argument replaces the configured resources, so it must repeat them.
+        # The nanny's `resources` argument overrides dask.config, so include the configured
+        # resources.
         own = nanny.get("resources") or dask.config.get(_RESOURCES, {}, config=config)
         nanny["resources"] = assigned | own
     if private:
@@ -201,7 +202,7 @@ def _worker_config(extra: Mapping[str, Any], env: Mapping[str, str]) -> dict[str
     expanded: dict[str, Any] = {}
     dask.config.set(copy.deepcopy(extra), config=expanded)
     dask.config.update(config, expanded)
-    # The nanny would reset variables such as OMP_NUM_THREADS.
+    # Copy the user's variables, such as OMP_NUM_THREADS, into the config, or the nanny resets them.
     for section in _NANNY_ENVIRONMENTS:
         for name in env.keys() & dask.config.get(section).keys():
             dask.config.set({f"{section}.{name}": env[name]}, config=config)

@@ -18,7 +18,7 @@ from mesos_py.resources.scalars import NAME
 MB: Final = 2**20
 MEM_PER_THREAD_MB: Final = 1024
 MIN_MEM_MB: Final = 256
-# More than any machine has, and less than the minimum if it was meant as bytes.
+# Larger than any machine, but small enough to catch a size that was given in bytes by mistake.
 MAX_MEM_MB: Final = 64 * 2**20
 
 

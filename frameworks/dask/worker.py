@@ -40,7 +40,7 @@ def _create_worker(class_name: str, sandbox: str, /, **options: Any) -> object:
     # Leave the task's process group, so that SIGTERM reaches only the nannies.
     os.setpgid(0, 0)
     shadowed = shadowed_modules(Path(sandbox))
-    # Our modules are loaded, so the user's can now take precedence over installed ones.
+    # The worker's own imports are done, so the user's modules can now precede installed modules.
     sys.path.insert(0, sandbox)
     worker = import_term(class_name)(**options)
     _report_import_problems(worker, shadowed)
@@ -74,7 +74,7 @@ def _report_import_problems(worker: Any, shadowed: list[str]) -> None:
         except CommClosedError:
             raise
         except Exception as error:
-            # Report before the stream closes, which is what fails the task.
+            # Report the cause now, because the scheduler fails the task when the stream closes.
             cause = shortened(f"{type(error).__name__}: {error}")
             await report(UNREADABLE_TOPIC, name=worker.name, cause=cause)
             raise
@@ -107,7 +107,7 @@ async def _serve(settings: dict[str, Any]) -> None:
 
     dask.config.update(dask.config.config, settings["config"])
     sandbox = str(Path.cwd())
-    # For the nannies' preloads and plugins.
+    # Let the nannies import preloads and plugins from the sandbox.
     sys.path.append(sandbox)
     options = {"death_timeout": 60, "local_directory": sandbox, **settings["nanny"]}
     class_name = options.get("worker_class") or "distributed.Worker"
@@ -167,7 +167,7 @@ async def _retire(nanny: Nanny, terminated: asyncio.Event) -> None:
 def main() -> None:
     if importlib.util.find_spec("distributed") is None:
         sys.exit(f"{sys.executable}: {NOT_INSTALLED}")
-    # An image may have its own working directory.
+    # Change to the sandbox, because an image may set a different working directory.
     os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     try:
         asyncio.run(_serve(json.loads(os.environ.pop(SETTINGS_VARIABLE))))

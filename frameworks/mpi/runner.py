@@ -63,7 +63,7 @@ EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
 # Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
-# Filter duration for an incomplete set. The master offers a complete one regardless.
+# Filter duration for offers that fit only some ranks. The master ignores the filter if all fit.
 PARTIAL_REFUSE_S: Final = 2.0
 KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
@@ -218,7 +218,7 @@ class Runner:
         gathering = self._shared is None and self._gathering
         for offer in offers:
             if not gathering:
-                # A lasting refusal would tell the master that the ranks cannot run there.
+                # Set no filter while the job waits, or the master would rule out this agent.
                 self._client.decline_offers(offer, 0.0 if self._gathering else REFUSE_S)
                 continue
             period, agent = maintenance_in(offer), self._agents.get(offer.agent_id.value)
@@ -288,7 +288,7 @@ class Runner:
 
     def _on_needs(self, response: Event.Needs) -> None:
         granted = sum(each.count for each in response.accepted)
-        # An answer without a message concerns needs that the job itself has reduced.
+        # Only a response with a message means that the master, not the job, reduced the needs.
         trimmed = response.message and granted < self._settings.request.slots
         if trimmed and self._attempt is None:
             self._finish(JobResult(TOO_LARGE, response.message))

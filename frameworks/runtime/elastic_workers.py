@@ -116,7 +116,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         if "gpus" in size.resources.scalars:
             framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
         self._container = container
-        # An image's own user could not write to the sandbox.
+        # Override the image's default user, which could not write to the sandbox.
         self._user = None if container is None else framework.user
         super().__init__(
             WorkerPool(f"{engine}-worker", size),
@@ -249,7 +249,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             container=self._container,
             user=self._user,
             kill_grace_s=GRACE_S,
-            # A worker hands over its data, and the engine repeats its unfinished tasks.
+            # Revocation is cheap: a worker hands over its data, and the engine repeats its
+            # unfinished tasks.
             revocation_cost=0,
         )
 

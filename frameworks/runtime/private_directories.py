@@ -52,7 +52,7 @@ def restrict(directory: Path, grants: Mapping[int, int]) -> None:
 
 def _restricted(before: _Acl, grants: Mapping[int, int]) -> _Acl:
     mask = before.get(_MASK, WRITE)
-    # The mask limits every entry except these two, and is computed again below.
+    # The mask limits every entry except the owner's and others', and is computed again below.
     acl = {key: how if key in (_OWNER, _OTHER) else how & mask for key, how in before.items()}
     acl.pop(_MASK, None)
     for key in (_GROUP, _OTHER):

@@ -90,7 +90,7 @@ class SparkCluster:
         self.applications: dict[Application, str] = {}
         self.was_used = False
         self.ui_url = ""
-        # As a property, this would replace the path on which executors find the uploads.
+        # Remove the PYTHONPATH property, which would replace the path to the executors' uploads.
         self._python_path = self.conf.pop(settings.PYTHON_PATH, "") if options.uris else ""
         self._ui_port = options.ui_port or settings.UI_PORT.of(conf)
         self._sizing = sizing = settings.Sizing.of(self.conf, python=options.python)

@@ -116,7 +116,7 @@ def _decommission(worker: subprocess.Popen[bytes]) -> None:
 
 
 def main() -> None:
-    # An image may have its own working directory.
+    # Change to the sandbox, because an image may set a different working directory.
     os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     sandbox = Path.cwd()
     try:

@@ -78,7 +78,7 @@ def offer_capacity(offer: Offer, now_s: float) -> Capacity | None:
 
 
 def reserved_size(resources: Resources) -> Size:
-    """Return what reservations add to the usable size of the resources."""
+    """Return the size of the usable reserved resources."""
     return to_size(usable(resources)) - to_size(resources.unreserved)
 
 

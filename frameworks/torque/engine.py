@@ -438,7 +438,8 @@ class Engine:
     def _needs(self, node_plan: Plan, now_s: float, wall_s: float) -> list[Need]:
         """Return the demand to declare: the nodes in use, then those that waiting jobs lack."""
         missing = shortfalls(node_plan, self._limits(now_s), self._lifetimes_s(wall_s))
-        # The master would count unlisted idle nodes towards the missing ones.
+        # If nodes are missing, declare idle nodes too, or the master counts them as meeting the
+        # need.
         members = list(self._pool) if missing else self._in_use(node_plan)
         avoid, per_agent = self._pool.avoided(now_s), int(self._backend.one_per_agent)
         return held_needs("batch nodes", members) + [

@@ -44,7 +44,7 @@ def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
     job = Job(charged(spec_of(options), quiet=options["quiet"]))
     settings = settings_of(master or default_master(), job, options)
-    # The policies have no cost that would keep GPU agents as a last resort.
+    # Do not use the spare CPUs of GPU agents, because no policy can treat them as a last resort.
     settings.framework.ClearField("uses_gpu_surplus")
     planner = Planner(load_policy(options["policy"]), options["role"], options["rack_attribute"])
     ports = Resources({"ports": job.spec.ports * MILLI} if job.spec.ports else {})

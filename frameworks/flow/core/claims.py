@@ -71,9 +71,10 @@ def add_claims(commit: Commit, template: bytes, job: JobSpec, launches: Iterable
 def use_reservations(
     transaction: Transaction, agent_ids: Iterable[str], others: Iterable[Mapping[str, Resources]]
 ) -> dict[str, Resources]:
-    """Make the claims take their role's reservations first, and return what they take by agent.
+    """Rewrite a transaction's claims to use the role's reserved resources first.
 
-    `others` has the results for the open commits, which the cell state may not show yet.
+    Return the claimed resources of each agent that has reservations. `others` holds this function's
+    results for the pending commits, which the cell state may not show yet.
     """
     agents = transaction.view.agents
     taken = {each: EMPTY for each in agent_ids if agents[each].free.has_reserved}
@@ -86,7 +87,7 @@ def use_reservations(
     for task in (claim.task for claim in transaction.message.claims):
         if (agent_id := task.agent_id.value) not in free:
             continue
-        # If nothing is left, the master rejects the unchanged claim as a conflict.
+        # If the task no longer fits, leave its claim as it is. The master will report a conflict.
         if exact := take_any(free[agent_id], Resources.from_proto("resources", task.resources)):
             del task.resources[:]
             task.resources.extend(exact.to_proto())

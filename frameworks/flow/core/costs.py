@@ -47,9 +47,10 @@ def fix_launch_costs(policy: Policy, tasks: TaskTable, rows: Ints) -> None:
 
 
 def record_passed(policy: Policy, tasks: TaskTable, placed: Ints, left: Ints, now_s: float) -> None:
-    """Make `placed` tasks worth as much as any task of their priority that is `left` waiting.
+    """Raise the value of the `placed` tasks to that of the best waiting task of equal priority.
 
-    Shares and holds let tasks overtake older ones, which would otherwise preempt them next.
+    Fair shares and holds let a task overtake the older tasks in `left`. Without this adjustment, an
+    older task would preempt the placed task in the next round.
     """
     best = np.zeros(tasks.priority.max(initial=0) + 1, np.int64)
     value = wait_costs(policy, tasks, left, now_s) - tasks.least_cost[left]

@@ -1,4 +1,4 @@
-"""The needs that the queue declares: what runs, and then what waits and where it would start."""
+"""Build the needs that the queue declares: running tasks first, and then waiting tasks."""
 
 from __future__ import annotations
 
@@ -24,10 +24,11 @@ MAX_ENDED: Final = 100
 
 
 class Pace:
-    """The decision of when to declare the needs again.
+    """A rate limiter for declaring needs.
 
-    Needs are totals, so the master takes a task that has ended for one that waits, and searches for
-    room for it until the next declaration. Many exits therefore bring that declaration forward.
+    Needs include running tasks. When a task ends, the master sees unmet demand and tries to free
+    resources for it until the next declaration. Needs are therefore declared early if many tasks
+    have ended.
     """
 
     def __init__(self) -> None:

@@ -22,8 +22,8 @@ from frameworks.flow.core.preferences import reachable
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import WAITING, TaskTable
 
-# How long resources idle on a machine while nothing more is freed there. If the same machine is
-# held again, the limit is the time that the task has waited, so that it outlasts long tasks.
+# How long a hold may keep resources idle while no more are freed on its machine. If the same
+# machine is held again, the limit is the task's waiting time, so that the hold outlasts long tasks.
 PATIENCE_S: Final = 30.0
 # The number of the most promising machines that are compared task by task.
 _CANDIDATES: Final = 8
@@ -60,7 +60,8 @@ class Holds:
     def clear(self) -> None:
         """Forget everything, because no task waits or the nodes have been numbered again."""
         self._hold: Hold | None = None
-        # When a hold on each node was given up, or 0, and what other frameworks held there then.
+        # For each node: when a hold was abandoned there (or 0), and the resources that other
+        # frameworks held there at that time.
         self._stalled_s: Floats = np.zeros(0)
         self._foreign: Ints = np.zeros((0, 0), np.int64)
 
@@ -73,7 +74,10 @@ class Holds:
         return hold if tasks.state[hold.row] == WAITING and not tasks.target[hold.row] else None
 
     def choose(self, left: Ints, chosen: Decisions, room: Ints, now_s: float) -> Hold | None:
-        """Choose the task among those `left` waiting, and its machine. `room` precedes `chosen`."""
+        """Choose which waiting task in `left` gets the hold, and on which machine.
+
+        `room` has the free resources from before the placements in `chosen`.
+        """
         tasks, previous = self._tasks, self.current
         if previous is not None and self._is_served(previous, chosen):
             previous = None
@@ -82,7 +86,8 @@ class Holds:
         rank = costs.wait_costs(self._policy, tasks, left, now_s) - tasks.worst_cost[left]
         rank = ints(rank - tasks.share_discount[left])
         if previous is not None:
-            # As the machine empties, the jobs that ran there would overtake the task.
+            # Keep the hold with its task. Otherwise the jobs whose tasks leave the held machine
+            # would gain rank and take the hold.
             peers = tasks.priority[left] == tasks.priority[previous.row]
             rank[left == previous.row] = rank[peers].max(initial=0) + 1
         while len(left):
@@ -94,7 +99,7 @@ class Holds:
             if self._locate(hold, chosen, room, now_s):
                 self._hold = hold
                 break
-            # Tasks like this one have no machine either.
+            # No machine suits this task, so skip similar tasks too.
             column = tasks.shape if tasks.max_saving[row] < MAX_COST else tasks.job
             other = column[left] != column[row]
             left, rank = left[other], rank[other]
@@ -112,7 +117,8 @@ class Holds:
         tasks, total = self._tasks, self._machines.total[hold.node]
         own = self._used(tasks.machine == hold.node)[hold.node]
         foreign = (total - room[hold.node] - own).clip(0)
-        # The master may refuse to revoke for this task, but not for those that it keeps out.
+        # The task fits only if other frameworks leave. The master may refuse to revoke for it, but
+        # agree for the tasks that the hold excludes, so count those tasks as wanting the machine.
         if (total - foreign < tasks.needs()[tasks.shape[hold.row]]).any():
             wanted = wanted or not self.admits(hold, left, now_s).all()
         hold.idle_since_s = min(hold.idle_since_s, now_s) if wanted else math.inf
@@ -122,7 +128,8 @@ class Holds:
         return False
 
     def _outranks(self, hold: Hold, rows: Ints) -> Bools:
-        # Among tasks of one shape, the round has already chosen the most entitled.
+        # Tasks of the holder's shape may pass, because the round has already ranked them against
+        # it.
         tasks = self._tasks
         least = tasks.priority[hold.row] + (not hold.new)
         found: Bools = (tasks.priority[rows] >= least) | (
@@ -179,7 +186,7 @@ class Holds:
         return True
 
     def _capacity(self, room: Ints) -> Ints:
-        """Return each node's resources, less those of the tasks that outlasted a hold there."""
+        """Return each node's total resources, minus the tasks that outlasted an earlier hold."""
         tasks, total = self._tasks, self._machines.total
         if self._foreign.shape != total.shape:
             self._stalled_s = grown(self._stalled_s, len(total))

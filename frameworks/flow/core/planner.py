@@ -152,15 +152,18 @@ class Planner:
         return chosen
 
     def _place(self, rows: Ints, room: Ints, now_s: float, solve: Solve) -> Decisions:
-        """Place waiting tasks in `room`, which is used up, without moving running ones."""
+        """Place waiting tasks without moving running tasks, and deduct them from `room`."""
         if not len(rows):
             return _NOTHING
         extra = Round(self.policy, self.machines, self.tasks, room, rows, ints(), now_s)
-        # Without a key, the solver keeps the prices of the main round.
+        # Pass no key, so that the solver does not overwrite the main round's cached prices.
         return extra.decide(lambda network, _: solve(network, None))
 
     def _after(self, room: Ints, chosen: Decisions) -> Ints:
-        """Return what is left of `room`. Resources of tasks that have yet to exit do not count."""
+        """Return `room` minus the chosen placements.
+
+        Tasks that are being killed free nothing yet.
+        """
         sizes = self.tasks.needs()[self.tasks.shape[chosen.rows]]
         return ints((room - sum_by(chosen.machine, sizes, len(room))).clip(0))
 
@@ -271,7 +274,7 @@ class Planner:
             tasks.arc_count[row] = STALE
 
     def avoid(self, agent_id: str, now_s: float, limit_s: float = np.inf) -> None:
-        """Leave an agent's free resources for a while to tasks with a limit below `limit_s`."""
+        """Avoid an agent for AVOID_S, except for tasks whose time limit is below `limit_s`."""
         if (node := self.machines.node_of.get(agent_id)) is not None:
             self._avoided_until_s[node] = now_s + AVOID_S
             self._refused_s[node] = min(limit_s, self._refused_s.get(node, np.inf))
@@ -289,7 +292,7 @@ class Planner:
         room -= sum_by(tasks.target[held], tasks.needs()[tasks.shape[held]], len(room))
         if not avoided:
             room[np.flatnonzero(self._avoided_until_s > now_s)] = 0
-        # Each shape reads whole columns.
+        # Use column-major order, because the fit of each task shape is computed column by column.
         return np.asfortranarray(room.clip(0))
 
     def _unclaimed(self) -> Ints:

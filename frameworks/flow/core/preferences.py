@@ -108,7 +108,7 @@ def _avoid(
     for demand, row in rows.items():
         avoided = ints([machines.node_of[a] for a in tasks.avoided[row] if a in machines.node_of])
         detour, allowed = _detour(arcs, demand, avoided, machines.parent)
-        # The policy may allow no other machine that is large enough.
+        # Use the detour only if it still reaches a machine that is large enough for the task.
         totals = machines.total[allowed & machines.usable]
         if fitting(totals, tasks.needs()[tasks.shape[row]]).any():
             parts.append(detour)

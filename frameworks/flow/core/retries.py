@@ -17,7 +17,7 @@ from mesos_py.scheduler.avoidance import REVIEW_S, Avoidance
 @dataclass(slots=True)
 class _Failures:
     avoidance: Avoidance = field(default_factory=Avoidance)
-    # When to review all retries of the job, and those that cannot wait until then.
+    # When to review all of the job's retries next. The tasks in `recent` are reviewed sooner.
     review_s: float = -math.inf
     recent: list[Task] = field(default_factory=list)
 
@@ -66,7 +66,8 @@ class Retries:
         suitable = {machines.agents[node].id for node in nodes.tolist()}
         occupied = {table.agent_ids[task.row] for task in tasks}
         for task in waiting:
-            # As in `mesos-py run`: until a task has ended, the others may be servers.
+            # Until one of the job's tasks has ended, they may all be servers that never exit. As in
+            # `mesos-py run`, only the last retry then waits indefinitely for their agents.
             patient = task.attempt == job.spec.retries or job.unfinished < job.spec.instances
             busy = occupied if patient else ()
             table.avoid(task.row, avoidance.avoided(task.index, now_s, suitable, busy))

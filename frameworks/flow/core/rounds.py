@@ -42,11 +42,11 @@ class Decisions(NamedTuple):
     wait_cost: Ints
 
     def only(self, mask: Bools) -> Decisions:
-        """Return some of the decisions."""
+        """Return the decisions that `mask` selects."""
         return Decisions(*(column[mask] for column in self))
 
     def plus(self, other: Decisions) -> Decisions:
-        """Return the decisions of both."""
+        """Return these decisions followed by the decisions in `other`."""
         return Decisions(*map(np.concatenate, zip(self, other, strict=True)))
 
 
@@ -138,7 +138,8 @@ class Round:
         if self._tasks.share_offset and running is not _NONE:
             own, rivals = self._rows[waiting], self._rivals(shape)
             penalty = migration_penalty(self._tasks, own, rivals, int(free.sum()))
-            # Lowering both alternatives makes a migration dearer, but not a preemption.
+            # Lowering the costs of both staying and waiting penalizes migration, but not
+            # preemption.
             self._home_cost[running] -= penalty
             self._wait_cost[running] -= penalty
         occupied = np.bincount(self._home[running], minlength=len(free))

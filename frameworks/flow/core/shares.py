@@ -1,7 +1,8 @@
 """Fair sharing between jobs of equal priority, as a discount on the cost of waiting.
 
-Leaving a task waiting costs less the more its job would hold before it. Shares are rounded to
-levels that are 9% apart, so that the equal tasks of a large job still merge into few rows.
+The more resources a job would already hold when a task starts, the cheaper it is to leave that task
+waiting. Shares are rounded to levels that are 9% apart, so that the equal tasks of a large job
+still merge into few rows.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def update_shares(
     size = _dominant_shares(machines, tasks)
     held = (launched[job] + sums_before(job, np.ones_like(job))) * size[shape] / size[shapes].min()
     level = ints(np.minimum(np.ceil(_LEVELS_PER_DOUBLING * np.log2(1 + held)), MAX_LEVEL))
-    # Once a job holds something, its age only breaks ties within a level.
+    # Once a job holds resources, a task's waiting time only breaks ties within a share level.
     excess = np.maximum(costs.age_costs(policy, tasks, rows, now_s) - (LEVEL_COST - 1), 0)
     # Centering on the last task that gets a slot keeps the solver's prices valid between rounds.
     rank = level - ints(tasks.priority[rows]) * (MAX_LEVEL + 1)
@@ -57,17 +58,19 @@ def update_shares(
 def migration_penalty(tasks: TaskTable, waiting: Ints, rivals: Ints, free_slots: int) -> int:
     """Return the extra cost of migrating a task of one shape while shares apply.
 
-    Shares give free slots to tasks that gain nothing from locality there. These no longer outbid
-    running tasks, which would then be killed for gains of a few seconds.
+    Shares give free slots to tasks that gain nothing from locality there. Such tasks bid little for
+    a slot, so without a penalty, running tasks would be killed and moved there to gain a few
+    seconds.
 
-    `waiting` has the tasks of the shape, and `rivals` those of other shapes that fit somewhere.
+    `waiting` has the tasks of the shape, and `rivals` has the tasks of other shapes that fit
+    somewhere.
     """
     anywhere = tasks.max_saving.take(waiting) < MAX_COST
     spare = free_slots - np.count_nonzero(anywhere)
     if spare > np.count_nonzero(tasks.max_saving.take(rivals) < MAX_COST):
         return 0
-    # A task that is tied to some machines could pay for a migration with its lead in levels.
-    # That is only worth a kill if a slot may otherwise stay idle.
+    # A waiting task that needs specific machines could force a migration just because its job has a
+    # lower share. Allow that kill only if a slot might otherwise stay idle.
     tied = ~anywhere & (tasks.arc_count.take(waiting) > 0)
     return tasks.share_offset if spare <= 0 and tied.any() else LEVEL_COST
 
@@ -81,7 +84,10 @@ def _dominant_shares(machines: Machines, tasks: TaskTable) -> Floats:
 
 
 def _savings(machines: Machines, tasks: TaskTable, waiting: Ints, slots: dict[int, Ints]) -> Ints:
-    """Return what each task saves on its best free slot, so that a job's turn goes to that task."""
+    """Return the cost that each waiting task would save on its best free slot.
+
+    Within a job, the task with the largest saving is placed first.
+    """
     saving = np.zeros(len(waiting), np.int64)
     choosy = np.flatnonzero(tasks.arc_count.take(waiting) > 1)
     shape = tasks.shape.take(waiting[choosy])

@@ -82,7 +82,10 @@ def _marginal_value(network: Network) -> int:
 
 
 class _Subnetwork:
-    """The active rows with their flow, and the machines. The other rows stay at home."""
+    """The part of the network that is being solved: the active rows and the machines.
+
+    Inactive rows keep their current placement.
+    """
 
     def __init__(self, network: Network, prices: Ints) -> None:
         self._network = n = network
@@ -93,7 +96,8 @@ class _Subnetwork:
         self._slots = slots = tuple(np.ascontiguousarray(each, np.int64) for each in n.slots)
         self._machines = slots[0]
         self._price = subnetwork.starting_prices(n.parent, self._machines, prices, 0)
-        # The kernel would lower stale prices machine by machine, which activates most rows.
+        # Lower stale prices all at once. The kernel would lower them machine by machine, which
+        # activates most rows.
         floor = int(prices[CLUSTER]) if len(prices) else 0
         if _MIN_DROP < floor < CLOSED and (drop := floor - _marginal_value(n)) > _MIN_DROP:
             self._price = subnetwork.starting_prices(n.parent, self._machines, prices, drop)

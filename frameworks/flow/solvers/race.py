@@ -27,8 +27,8 @@ log = logs.get("flow.solver")
 HEAD_START_S: Final = 0.5
 TIMEOUT_S: Final = 60.0
 _MAX_PRICE_SETS: Final = 256
-# Starting a thread takes as long as solving a small network. These limits bound the time for
-# which the calling thread tries by itself.
+# Small networks are solved on the calling thread, because starting a thread takes as long as
+# solving them. These limits bound the time spent on the calling thread.
 _INLINE_ARCS: Final = 100_000
 _INLINE_PHASES: Final = 50
 

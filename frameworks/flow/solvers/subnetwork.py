@@ -39,7 +39,8 @@ def survey(
 ) -> tuple[Ints, Bools, int]:
     """Return each node's spare slots, the nodes that cannot be pooled, and the priced vacancies.
 
-    A rack has the spare slots of all its machines.
+    A priced vacancy is a free slot that costs less than its machine's price. A rack has the spare
+    slots of all its machines.
     """
     machines, capacity, cost = slots
     spare, kept = -load, np.zeros(len(parent), np.bool_)
@@ -134,7 +135,11 @@ def expand_prices(
 
 @compiled
 def _node_prices(parent: Ints, machines: Ints, own: Ints) -> Ints:
-    """Give machines their `own` prices, and racks and the cluster that of their cheapest one."""
+    """Return the prices of all nodes.
+
+    Machines get their price from `own`. Each rack, and the cluster, gets the price of its cheapest
+    machine.
+    """
     price = np.full(len(parent), CLOSED)
     price[SINK] = 0
     for slot, machine in enumerate(machines):

@@ -110,9 +110,10 @@ class SchedulerCore:
         slots.replan(self._state, capacity)
 
     def set_agent_sizes(self, sizes: Mapping[str, Resources] | None) -> None:
-        """Tell retries which agents they can wait for, including busy ones.
+        """Set the total resources of each agent, so that retries can wait for busy agents.
 
-        None means that the sizes will follow. If there are none, recent offers stand in for them.
+        None means that the sizes have not arrived yet. If `sizes` is empty, recent offers are used
+        instead.
         """
         self._state.revive |= sizes != self._state.agent_sizes and self.wants_agent_sizes()
         self._state.agent_sizes = sizes

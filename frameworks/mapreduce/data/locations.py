@@ -90,7 +90,7 @@ def locator(conf: Mapping[str, str]) -> Locator:
     field = properties.LOCATIONS.name
     text = properties.LOCATIONS.of(conf).strip() or "auto"
     name = text.partition(":")[0]
-    # Listing the plug-ins reads the metadata of every installed package.
+    # Check the built-ins first, because listing plug-ins reads every installed package's metadata.
     if name not in _BUILTINS and name not in plugins.names(GROUP, _BUILTINS):
         name, text = "manifest", f"manifest:{text}"
     made = plugins.resolve(GROUP, _BUILTINS, name, field)(text, conf)

@@ -29,7 +29,7 @@ class CapacityWatch:
         core.set_agent_sizes(None)
 
     def refused(self, why: str) -> None:
-        """Continue with what offers show."""
+        """Fall back to offers after the master has refused access to the cell state."""
         self._core.set_agent_sizes({})
         if self._core.wants_capacity():
             # `mapreduce run` shows only errors, and this disables a setting of the job.

@@ -67,7 +67,7 @@ class Workers:
         executor = self._executor(launch.worker_id, left)
         if launch.starts_worker:
             own = Resources.from_proto("executor.resources", executor.resources)
-            # If the offer lacks them, an unconfirmed worker is probably still running.
+            # If the offer lacks the worker's resources, an unconfirmed worker probably holds them.
             left = left - own if left.contains(own) else left
         tasks = []
         for start in launch.starts:

@@ -377,7 +377,7 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
             if self._image
             else None,
             kill_grace_s=_KILL_GRACE_S,
-            # The driver recomputes what an executor loses.
+            # Revoking an executor is cheap, because the driver recomputes the lost data.
             revocation_cost=0,
         )
         add_secrets(task.command, self._secret_env)

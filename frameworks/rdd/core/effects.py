@@ -15,7 +15,10 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class RequestElsewhere:
-    """Asks the backend for an executor on none of these agents. An empty set withdraws that."""
+    """A request for an executor on an agent outside `agent_ids`.
+
+    An empty set cancels the request.
+    """
 
     agent_ids: frozenset[str]
 

@@ -7,7 +7,7 @@ from typing import Final
 from frameworks.rdd.core.state import Stage, State
 from mesos_py.scheduler.avoidance import NO_AGENTS
 
-# Failures on this many agents point at the program, and justify no new executor.
+# After failures on this many agents, assume a bug in the program and request no new executor.
 _CONCLUSIVE_AGENTS: Final = 3
 
 
@@ -47,7 +47,8 @@ def _review(state: State, stage: Stage, now_s: float) -> frozenset[str]:
         if stranded and stage.parts[index].failures == state.rules.max_failures - 1:
             avoided = stage.avoidance.avoided(index, now_s, state.suitable, occupied)
         if avoided and agents <= avoided:
-            # Serve one at a time: together, they might rule out every agent.
+            # Request an executor for one retry at a time. Combining the avoided agents of all
+            # retries might rule out every agent.
             elsewhere = elsewhere or avoided
         else:
             avoided = stage.avoidance.avoided(index, now_s, agents, occupied)

@@ -142,7 +142,7 @@ class Backend(Protocol):
         ...
 
     def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
-        """Ask for an executor on none of these agents. An empty set withdraws that."""
+        """Request an executor on an agent outside `agent_ids`. An empty set cancels the request."""
         ...
 
     def request_slots(self, slots: int) -> None:

@@ -21,7 +21,8 @@ COMMANDS = (
     "sshare",
 )
 _ISO_TIME_FORMATS = ("", "standard", "%FT%T", "%Y-%m-%dT%H:%M:%S")
-# JupyterHub keeps a notebook only if the error of squeue begins in this way.
+# Slurm's error prefixes for an unreachable controller. JupyterHub keeps a notebook running during
+# an outage only if squeue's error has this prefix.
 _UNREACHABLE = {
     "squeue": "slurm_load_jobs error:",
     "sinfo": "slurm_load_partitions:",

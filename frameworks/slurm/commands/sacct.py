@@ -34,7 +34,7 @@ def run(options: Options, operands: list[str]) -> int:
             options.setdefault("user", cluster.login())
     if "allusers" in options:
         options.pop("user", None)
-    # If this machine's clock is behind the master's, "now" would hide the newest jobs.
+    # Treat "now" as no limit, or a clock that is behind the master's would hide the newest jobs.
     if options.get("endtime", "").lower() == "now":
         del options["endtime"]
     since, until = (

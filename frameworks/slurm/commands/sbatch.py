@@ -92,7 +92,8 @@ def run(given: Options, operands: list[str]) -> int:
         )
         show([f"{'' if 'parsable' in options else 'Submitted batch job '}{receipt.number}"])
         for warning in receipt.warnings:
-            # The user has not chosen the grace period, and Snakemake reads stderr with the number.
+            # Skip warnings about the grace period, which the user did not choose. Snakemake reads
+            # stderr together with the job number.
             if not warning.startswith("kill_grace"):
                 complain("sbatch", warning, "warning")
         return _wait(client, receipt.number) if "wait" in options else 0

@@ -89,7 +89,7 @@ def _requeue(ids: list[job_ids.JobId]) -> None:
     if not ids:
         raise SlurmError("requeue needs a job ID")
     if cluster.own_number():
-        # A job that requeues itself is stopped before the reply arrives. If that ended this
+        # A job that requeues itself gets SIGTERM before the reply arrives. If the signal ended this
         # process, submitit would record the job as failed.
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
     with cluster.session(lambda client: cluster.listing(client, ids, {}), ids) as (client, listing):
@@ -99,7 +99,8 @@ def _requeue(ids: list[job_ids.JobId]) -> None:
             submission, indices = found
             if submission.details.get("requeue") == "0":
                 raise SlurmError(f"Requested operation is presently disabled for job {each.text}")
-            # The first element shares the array's number, but means only itself by $SLURM_JOB_ID.
+            # An array's first element has the same number as the array. When that element requeues
+            # $SLURM_JOB_ID, requeue only the element.
             if each.text == str(cluster.own_number()):
                 indices = indices[:1]
             client.requeue(submission.number, ranges.ids_text(list(indices)))

@@ -31,7 +31,7 @@ def _run_attached(options: Options, argv: list[str], own: Variables) -> int:
     options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
     options["chdir"] = os.path.abspath(options.get("chdir", "."))
     if "partition" in options:
-        # `mesos-py run` needs the name of every host in the partition.
+        # List all nodes, not a sample, because `mesos-py run` needs every host in the partition.
         allocation = allocate(options, cluster.query(cluster.nodes))
     else:
         allocation = cluster.query(lambda client: cluster.allocation(client, options))

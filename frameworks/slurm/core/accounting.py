@@ -16,7 +16,7 @@ from frameworks.slurm.core.values import duration_text, size_text
 
 _DEFAULT = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode"
 _STOPPED = ("CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL")
-# Reports ask for these fields beside others. Slurm also leaves them empty if it gathers no usage.
+# Usage fields that are accepted but left empty, as Slurm does when it gathers no usage.
 _UNMEASURED = "MaxRSS AveRSS MaxVMSize AveVMSize AveCPU TotalCPU UserCPU SystemCPU"
 
 
@@ -96,11 +96,11 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> list[s
     columns = tables.columns(options.get("format") or default, tuple(known.values()))
     found = jobs.of_listing(listing, ids and [e for e in ids if e.step in (None, "batch")])
     for job in found:
-        # Slurm's accounting has no such state, so clients would take it for an unknown one.
+        # Slurm's sacct never reports COMPLETING, so clients would not recognize that state.
         if job.state == "COMPLETING":
             job.state = "CANCELLED" if job.record.message.startswith("cancelled") else "RUNNING"
     found = jobs.matching(found, options)
-    # A client that asks for plain numbers could not see the elements in a folded line.
+    # Do not merge pending array elements into one line for JobIDRaw, which cannot show a range.
     if "array" not in options and all(each.name != "JobIDRaw" for each in columns):
         found = jobs.fold(found) if not any(each.tasks for each in ids or ()) else found
     whole = None if ids is None else jobs.numbers((e for e in ids if not e.step), listing)

@@ -15,7 +15,7 @@ from frameworks.slurm.core.script import MEMORY
 
 _MIN_DEFAULT_MB, _MAX_DEFAULT_MB_PER_CPU = 512, 4096
 _MB_PER_CPU_WITHOUT_AGENTS = 1024
-# The number of agents of each size and partition that stand for a large cluster.
+# How many agents of each size and partition to sample instead of listing a large cluster.
 SAMPLE = 16
 
 
@@ -35,7 +35,7 @@ def default_mem_per_cpu(nodes: list[Node]) -> int:
 
 
 def _default_mem(cpus: float, nodes: list[Node]) -> float:
-    # Agents that advertise more CPUs than they have would leave too little for ordinary scripts.
+    # Apply a minimum, because agents that overcommit CPUs have very little memory per CPU.
     least = min([_MIN_DEFAULT_MB, *(node.room.mem for node in nodes)])
     return max(least, cpus * default_mem_per_cpu(nodes))
 
@@ -77,7 +77,7 @@ def _size(options: Options, nodes: int, tasks: int) -> Size:
 
 
 def memory(options: Options, cpus: int, gpus: int) -> int:
-    """Return the MB that the options ask for beside these CPUs and GPUs, or 0 if none do."""
+    """Return the requested memory in MB for this many CPUs and GPUs, or 0 if no option sets it."""
     _refuse_several(options, MEMORY)
     units = zip(MEMORY, (1, cpus, gpus), strict=True)
     return sum(values.megabytes(name, options[name]) * n for name, n in units if name in options)

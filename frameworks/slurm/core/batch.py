@@ -15,7 +15,7 @@ from frameworks.slurm.core.script import IGNORED, MEMORY
 Outcome = Literal["success", "failure", "any"]
 _OUTCOMES: dict[str, Outcome] = {"afterok": "success", "afternotok": "failure", "afterany": "any"}
 _DEFAULT_NOTICE_S = 60
-# Slurm checks limits this often, so a program has about this long to install its handler.
+# Slurm checks time limits this often, so programs expect this long to install a signal handler.
 _STARTUP_S = 30
 _SHOWN = "partition comment output error chdir constraint nodelist exclude cpus-per-task exclusive"
 _COPIED = (
@@ -78,7 +78,7 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
         "gpus": int(allocation.size.gpus),
         "kill_grace": f"{signals.KILL_WAIT_S}s",
         "rerun": _may_requeue(options),
-        # Scripts and tools measure the time limit with the wall clock, which a pause would shift.
+        # Never pause, because scripts compute their remaining time from the wall clock.
         "pausable": False,
         **allocation.choice.fields(),
     }

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 
-# By prefix, the rest of each name. The option follows a colon if its name differs.
+# The supported variables by prefix. For example, "job-name" stands for SBATCH_JOB_NAME, and
+# "timelimit:time" means that SBATCH_TIMELIMIT sets --time.
 _SUPPORTED = {
     "SBATCH": "account constraint cpus-per-gpu error exclusive export get-user-env gpus "
     "gpus-per-node gpus-per-task gres hint job-name mem-per-cpu mem-per-gpu no-requeue open-mode "

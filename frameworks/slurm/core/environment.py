@@ -21,7 +21,7 @@ _OF_TASK = (
     "PY_INSTANCE PY_ATTEMPT PY_SUBMISSION PY_RESTARTS PY_SCHEDULED_TIME PY_DEVICE PY_LOCAL_RANK "
     "PY_LOCAL_SIZE PY_HOST PY_LEADER_ PY_PEERS PY_SLURM_ PY_FILES_URL DIRECTORY SLAVE_ID"
 )
-# The beginnings of the names that describe the submitting job rather than the new one.
+# Prefixes of the variables that describe the submitting job rather than the new one.
 _NOT_INHERITED = (
     *(f"SLURM_{each}" for each in _OF_SLURM.split()),
     *(f"MESOS_{each}" for each in _OF_TASK.split()),
@@ -29,7 +29,7 @@ _NOT_INHERITED = (
 )
 # The agent's values of these variables are only defaults.
 _DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "MESOS_PY_MASTER")
-# Slurm does not set these variables, and servers and compilers would take them as settings.
+# Agent variables to hide. Slurm does not set them, and servers and compilers read them as settings.
 _HIDDEN = ("HOST", "PORT", "PORT0", "PORTS")
 
 

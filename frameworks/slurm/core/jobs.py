@@ -58,7 +58,7 @@ _WAITS = {
     "backoff": "BeginTime",
     "held": "JobHeldUser",
 }
-# PSI/J stops polling all jobs if a failed one has a reason outside its own list.
+# Use only reasons that PSI/J knows. An unknown reason makes it stop polling all jobs.
 _END_REASONS = {
     "FAILED": "NonZeroExitCode",
     "OUT_OF_MEMORY": "NonZeroExitCode",
@@ -86,7 +86,7 @@ class Job:
         self.is_folded, self.step = False, ""
 
     def detail(self, name: str, missing: str = "") -> str:
-        """Return something that sbatch has recorded."""
+        """Return a value that sbatch stored in the submission's details, or `missing`."""
         return self.submission.details.get(name) or missing
 
     def amount(self, resource: str) -> int:

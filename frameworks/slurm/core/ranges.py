@@ -27,7 +27,7 @@ def parse_ids(text: str) -> range | list[int]:
 
 
 def ids_text(ids: range | list[int]) -> str:
-    """Return ascending IDs as ranges without steps, which submitit cannot read."""
+    """Format ascending IDs as ranges. Steps are not used, because submitit cannot parse them."""
     runs: list[list[int]] = []
     for each in ids:
         if runs and runs[-1][1] == each - 1:

@@ -15,7 +15,7 @@ _NAMES = (
     "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP "
     "TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
 )
-# The numbers of Linux, because a client may run on a system that has others.
+# Linux signal numbers are hard-coded, because the client's system may number them differently.
 NUMBERS = {name: number for number, name in enumerate(_NAMES.split(), 1)}
 _SUPPORTED = "HUP INT QUIT ABRT USR1 USR2 ALRM TERM CONT STOP TSTP URG XCPU"
 _ALL = [NUMBERS[name] for name in _SUPPORTED.split()]

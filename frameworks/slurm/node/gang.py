@@ -12,7 +12,7 @@ from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, remote
 
-# A member gives up before the leader does, because only the member knows the cause.
+# Members time out before the leader does, because only a member can report why it cannot join.
 _GATHER_S, _JOIN_S, _RESOLVE_S, _RETRY_S = 300, 120, 10, 0.1
 
 
@@ -31,7 +31,7 @@ async def _gather(task: Variables) -> list[tuple[str, int]]:
 
     async def register(member: channel.Channel) -> None:
         _, (attempt, rank, host, port) = await member.receive()
-        # A member of an earlier attempt may have survived on an agent that was cut off.
+        # Ignore members of earlier attempts, which may survive on a partitioned agent.
         if attempt == task["MESOS_PY_ATTEMPT"]:
             members[rank] = host, port
             await member.send("joined")

@@ -98,7 +98,8 @@ def open_output(pattern: str, variables: Variables, mode: str) -> int:
 
 def execute(argv: list[str], variables: Variables) -> None:
     """Replace this process with a program, or exit with the error number as Slurm's tasks do."""
-    # Python ignores the first two signals, and a shell ignores some for commands that end in `&`.
+    # Restore the default handlers. Python ignores SIGPIPE and SIGXFSZ, and a shell ignores some
+    # signals for background commands.
     for number in (signal.SIGPIPE, signal.SIGXFSZ, *signals.FORWARDED):
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
@@ -118,7 +119,7 @@ def fork(streams: list[int]) -> int:
     """Fork a child with its own process group and these standard streams. Returns 0 in it."""
     pid = os.fork()
     try:
-        # Both processes do this, so that the group exists whichever of them continues first.
+        # Both parent and child call setpgid, so that the group exists whichever runs first.
         os.setpgid(pid, pid)
     except (PermissionError, ProcessLookupError):
         pass

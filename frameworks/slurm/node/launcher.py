@@ -32,7 +32,8 @@ class _Supervisor:
             self._handle_signal(3600 if self._terminate_at_s is None else _POLL_S)
         if not self._is_stopping:
             self._send(signals.STEPS, signal.SIGTERM)
-        # A shell dies of SIGTERM at once, while its programs may still be saving their work.
+        # Wait for the remaining processes. A shell dies of SIGTERM at once, while its programs may
+        # still be saving their work.
         deadline_s = time.monotonic() + signals.KILL_WAIT_S
         while time.monotonic() < deadline_s and (
             self._registry.steps() or (self._is_stopping and host.send(-self._shell, 0))
@@ -75,7 +76,7 @@ class _Supervisor:
 def _script_command(path: str, settings: Variables) -> list[str]:
     """Name the interpreter as the kernel would, because secrets may be on a noexec mount."""
     try:
-        # Some scripts run themselves, as in `srun $0 worker`.
+        # Make the script executable, because some scripts run themselves, as in `srun $0 worker`.
         os.chmod(path, 0o500)
     except OSError:
         pass
@@ -109,7 +110,7 @@ def _run(task: Variables) -> int:
     if not (shell := host.fork([os.open(os.devnull, os.O_RDONLY), *files])):
         host.execute(argv, variables)
     code = _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
-    # A script usually continues after one of its programs was killed, and may well exit with 0.
+    # Check for OOM kills even after exit code 0, because scripts usually outlive a killed program.
     if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]):
         reason = f"{OUT_OF_MEMORY}: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
         host.write_all(files[1], f"slurmstepd: error: {reason}\n".encode())
@@ -136,7 +137,8 @@ def main() -> None:
     # Until the script starts, a request to stop simply kills this process.
     signal.pthread_sigmask(signal.SIG_BLOCK, signals.ROUTES)
     for number in signals.ROUTES:
-        # The agent looks for a handler when it chooses the process that gets a signal.
+        # Install a no-op handler, because the agent looks for one when it picks a process to
+        # signal.
         signal.signal(number, lambda *_: None)
     task = host.own_variables()
     try:

@@ -22,12 +22,12 @@ _CHUNK = 65536
 
 def stand_in(port: int, argv: list[str], variables: Variables, gpus: list[int] | None) -> None:
     """Run a task on the node in its variables, and exit as the task does. Raises OSError."""
-    # This process does not call exec, so it still has the pipes of the other tasks.
+    # Close the other tasks' pipes, which this process inherited because it does not call exec.
     for name in os.listdir("/proc/self/fd"):
         os.closerange(max(3, int(name)), int(name) + 1)
     request = {"argv": argv, "variables": variables, "gpus": gpus, "directory": os.getcwd()}
     request["umask"] = str(os.umask(0))
-    # asyncio.run would wait for the thread that reads stdin.
+    # Avoid asyncio.run, which would wait for the thread that reads stdin.
     host.exit_like(asyncio.new_event_loop().run_until_complete(_relay(port, request)))
 
 
@@ -71,7 +71,7 @@ def _variables_here(request: dict[str, Any], task: Variables) -> Variables:
 def _start(request: dict[str, Any], task: Variables) -> tuple[int, list[int]]:
     """Start a task, and return its process ID and the other ends of its standard streams."""
     theirs, ours = map(list, zip(os.pipe(), os.pipe()[::-1], os.pipe()[::-1], strict=True))
-    # Until its exec, the child would pass signals to the handlers of this process.
+    # Block signals around the fork, because the child has this process's handlers until its exec.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals.FORWARDED)
     if not (pid := host.fork(theirs)):
         try:

@@ -25,7 +25,7 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     sandbox = own[environment.JOB_DIRECTORY]
     registry = Registry(sandbox)
     job = registry.job()
-    # A script or an enclosing step may have changed these defaults.
+    # Read the task and CPU counts from the environment, where a script or outer step may set them.
     if values.is_number(count := own.get("SLURM_NTASKS", "")) and int(count):
         job["SLURM_NTASKS"] = count
     if cpus := own.get("SRUN_CPUS_PER_TASK"):
@@ -38,7 +38,7 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     if "chdir" in options:
         host.enter(options["chdir"])
         base["PWD"] = os.getcwd()
-    # A step that waited for the step around it would wait forever.
+    # A nested step shares resources, because waiting for its enclosing step would deadlock.
     number, tasks = _admit(step, registry, "overlap" in options or environment.IN_STEP in own)
     ranks: dict[int, int] = {}
     try:

@@ -15,7 +15,8 @@ from mesos_py.resources.scalars import NAME
 from mesos_py.v1.types_pb2 import ContainerInfo
 
 _DOCKER: Final = "spark.mesos.executor.docker."
-# Not Spark's own name: programs that set it have run on agents without images since 0.2.0.
+# This property does not use Spark's name, spark.mesos.executor.docker.image. Programs that set that
+# name have run without an image since 0.2.0, and must keep working.
 IMAGE: Final = Property("spark.mesos_py.image", types.text, "", "Image of the workers")
 VOLUMES: Final = Property(f"{_DOCKER}volumes", types.text, "", "Mounts in the image")
 PARAMETERS: Final = Property(f"{_DOCKER}parameters", types.text, "", "Options of docker run")
@@ -77,7 +78,7 @@ def devices_of(conf: Mapping[str, str]) -> dict[str, int]:
     """Return the amounts to request per worker, by Spark's names. Raises InvalidValue."""
     amounts = {}
     for key, name in sorted((key, m[1]) for key in conf if (m := _AMOUNT.fullmatch(key))):
-        # The user has set up Spark's own discovery for this one.
+        # The user has set up Spark's own discovery for this resource.
         if f"spark.worker.resource.{name}.amount" in conf:
             continue
         if name in _RESERVED or not NAME.fullmatch(name):

@@ -83,7 +83,7 @@ _MEMORY_PROPERTIES: Final = (
     OFF_HEAP_SIZE,
     OFF_HEAP,
 )
-# Options and the workers' tasks decide these for the daemons.
+# Variables in spark-env.sh that the daemons ignore, because mesos-py chooses these settings.
 OVERRIDDEN_VARIABLES: Final = (
     *("SPARK_LOCAL_DIRS", "SPARK_LOCAL_IP", "SPARK_MASTER_HOST", "SPARK_MASTER_PORT"),
     *("SPARK_MASTER_WEBUI_PORT", "SPARK_WORKER_CORES", "SPARK_WORKER_DIR", "SPARK_WORKER_MEMORY"),
@@ -134,7 +134,7 @@ class Sizing:
     min_overhead_mb: int
     extra_mb: int
     python_mb: int
-    # By Spark's names.
+    # The number of devices per worker, by Spark resource name.
     devices: Mapping[str, int]
 
     @classmethod
@@ -225,7 +225,7 @@ def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool
 
     Raises InvalidValue if it asks for more than the workers have.
     """
-    # A cluster of release 0.2.0 has no list.
+    # A cluster started by release 0.2.0 does not record which properties it added, so infer them.
     usual = [name for name, value in _ELASTIC.items() if base.get(name) == value]
     added = base[_ADDED].split(",") if _ADDED in base else usual
     conf = {name: value for name, value in base.items() if name not in added}
@@ -281,7 +281,10 @@ def count_warnings(conf: Mapping[str, str]) -> list[str]:
 
 
 def _executor_limit(conf: Mapping[str, str]) -> dict[str, str]:
-    """Express spark.executor.instances, which standalone mode ignores, as a limit if it is one."""
+    """Translate spark.executor.instances, which standalone mode ignores, into spark.cores.max.
+
+    Return no properties if the user has explicitly enabled dynamic allocation or set its maximum.
+    """
     count, dynamic = INSTANCES.of(conf), DYNAMIC.of(conf)
     if INSTANCES.name in conf and not count and not dynamic:
         reason = "must be at least 1 without dynamic allocation"
@@ -291,12 +294,15 @@ def _executor_limit(conf: Mapping[str, str]) -> dict[str, str]:
     limit = {MAX_CORES.name: str(count * CORES.of(conf))}
     if any(name.startswith("spark.dynamicAllocation.") for name in conf):
         return limit | {"spark.dynamicAllocation.initialExecutors": str(count)}
-    # Spark refuses barrier stages under dynamic allocation.
+    # Turn off dynamic allocation, under which Spark refuses barrier stages.
     return limit | {DYNAMIC.name: "false"}
 
 
 def _parallelism(conf: Mapping[str, str]) -> dict[str, str]:
-    """Count the requested cores. Spark counts the registered ones, and at first there are none."""
+    """Derive spark.default.parallelism from the requested cores.
+
+    Spark's own default counts the registered cores, and at first there are none.
+    """
     cores = CORES.of(conf)
     limits = [MAX_CORES.of(conf) or DEFAULT_CORES.of(conf)]
     if 0 < limits[0] < cores:
@@ -312,7 +318,7 @@ def _parallelism(conf: Mapping[str, str]) -> dict[str, str]:
 def daemon_conf(conf: Mapping[str, str]) -> dict[str, str]:
     """Return the properties of the Spark master and workers, without the secret."""
     shared = {name: text for name, text in conf.items() if name.startswith(_DAEMON_PREFIXES)}
-    # The ports would override those on the daemons' command lines.
+    # Remove the UI ports too, because they would override the daemons' command lines.
     for name in (SECRET, UI_PORT.name, _WORKER_UI_PORT):
         shared.pop(name, None)
     return shared | {

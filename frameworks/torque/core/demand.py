@@ -9,7 +9,7 @@ from typing import Final
 from frameworks.torque.core.planning import MAX_ARRAY_JOBS, Limits, Plan, ends_within
 from frameworks.torque.core.records import Job, Size, size_of
 
-# Far below the master's limit on needs.
+# Keeps the number of declared needs far below the master's limit.
 MAX_SHORTFALLS: Final = 100
 
 
@@ -43,7 +43,8 @@ def shortfalls(plan: Plan, limits: Limits, lifetimes_s: Mapping[str, float]) -> 
         if not found or new.gang or found[-1].gang or found[-1].size != size:
             found.append(new)
         elif not limits.one_per_agent:
-            # Otherwise one at a time: the master could free room for several on the same agent.
+            # With `one_per_agent`, the count stays at 1, because the master could free resources
+            # for several nodes on the same agent.
             found[-1] = replace(found[-1], count=found[-1].count + 1)
     return found
 

@@ -98,9 +98,9 @@ class Farm:
         self._launch_count = 0
         # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
-        # Drain deadlines of evicted instances.
-        # Versions by task, for failures on agents that are not known to work.
+        # The version of each task that failed to start on an agent that is not known to work.
         self._failed_starts: dict[str, int] = {}
+        # Drain deadlines of evicted instances.
         self._evictions: dict[str, float] = {}
         # Since when and why each instance fails the agent's health check.
         self._unhealthy: dict[str, tuple[float, str]] = {}
@@ -163,7 +163,7 @@ class Farm:
             return held_needs("web servers", active, service=True)
         version = self.rollout.version
         used = {each.agent_id for each in self._instances.values() if each.version == version}
-        # Only one, because the master could free room for several on the same agent.
+        # Ask for only one server, because the master could free resources for several on one agent.
         avoid = self.pool.avoided(now_s) | used
         more = Need("next web server", self.rules.each, avoid=avoid, service=True)
         return [*held_needs("web servers", self.pool, service=True), more]

@@ -1,7 +1,7 @@
 """The demand that a tracker declares to the master.
 
-The master kills other frameworks' tasks for it, so it lists only work that `placement` would
-launch on the freed resources.
+The master kills other frameworks' tasks to meet this demand, so the demand includes only work that
+`placement` would launch on the freed resources.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from frameworks.mapreduce.core.state.scheduler_state import State
 from mesos_py.pools.core.demand import WAITING
 from mesos_py.scheduler.needs import Need
 
-# These keep a request far below the master's size limit.
+# These limits keep a request far below the master's size limit.
 MAX_NEEDS: Final = 200
 MAX_HOSTS: Final = 100
-# How long a tracker may launch nothing before its jobs' locality waits start without an offer.
+# If the tracker has launched nothing for this long, start locality waits even without an offer.
 STALLED_S: Final = 3.0
 
 
@@ -42,7 +42,7 @@ def declared(state: State) -> list[Need]:
             found[replace(need, count=1)] += count
             left -= count
     needs = [replace(need, count=count) for need, count in found.items()][:MAX_NEEDS]
-    # Workers cannot be revoked, but the master would count their resources towards the tasks.
+    # Declare the workers too, or the master would count their resources towards the tasks' needs.
     workers = sum(worker.confirmed for worker in state.cluster.workers())
     if needs and workers and state.options.worker_needs:
         needs.insert(0, Need("workers", state.options.worker_needs, workers))
@@ -72,7 +72,7 @@ def _waiting(state: State, jobs: list[Job]) -> Iterator[Need]:
             continue
         hosts, avoid = _input_hosts(state, job, phase), _avoided(state, job, phase)
         need = Need(f"{WAITING} tasks", phase.rules.needs, count, hosts=hosts, avoid=avoid)
-        # The master may free the resources of each task on an agent that has no worker yet.
+        # Add a worker's resources to each task, because the master may pick an agent without one.
         anywhere = min(count, new_workers)
         new_workers -= anywhere
         yield replace(need, resources=need.resources + state.options.worker_needs, count=anywhere)
@@ -81,7 +81,10 @@ def _waiting(state: State, jobs: list[Job]) -> Iterator[Need]:
 
 
 def _launchable(job: Job, phase: Phase) -> int:
-    """Count the waiting tasks within the requested slots. Opportunistic ones take idle room."""
+    """Count the waiting tasks that fit within the job's requested slots.
+
+    Tasks beyond those slots are opportunistic, and use only idle resources.
+    """
     if not (slots := job.rules.slots.requested):
         return phase.waiting.count
     return min(phase.waiting.count, max(0, slots - len(job.maps.live) - len(job.reduces.live)))

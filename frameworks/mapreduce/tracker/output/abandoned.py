@@ -37,7 +37,7 @@ def is_abandoned(owner: Owner, own_state: str, is_ours: Callable[[str], bool], w
     try:
         return _fence_if_unstarted(Store(owner.state), owner.job_id, writer)
     except PermissionError:
-        return False  # It is another user's job.
+        return False  # The job belongs to another user.
 
 
 def _fence_if_unstarted(store: Store, job_id: str, writer: str) -> bool:
