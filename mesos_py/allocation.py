@@ -694,10 +694,11 @@ class Allocator(ABC):
         return []
 
     def set_preempting(self, agent_id: str, claimants: Collection[tuple[str, str]]) -> None:
-        """Record whose transactions wait for preempted tasks on an agent (default: ignore).
+        """Record which frameworks wait for preempted tasks on an agent (default: ignore).
 
-        `claimants` has (framework ID, role) pairs. What the victims free is meant for them, so it
-        must not be held for the victims, and nothing else should be revoked for them meanwhile.
+        `claimants` has (framework ID, role) pairs. The resources that the victims free are meant
+        for the claimants' transactions, and must not be held for the victims. Nothing else should
+        be revoked for the claimants in the meantime.
         """
         return
 
@@ -712,7 +713,8 @@ class Allocator(ABC):
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
         """Return the guaranteed scalars, in thousandths, by framework id (default: empty).
 
-        Nothing is revoked from a framework within its guarantee, except for an operator's.
+        Nothing is revoked from a framework within its guarantee, except to meet a guarantee that an
+        operator has set.
         """
         return {}
 
@@ -747,7 +749,7 @@ class Allocator(ABC):
         """Return since when work has waited for resources, or infinity if none waits.
 
         While work waits, the master shortens the grace period of the tasks of removed frameworks.
-        The default, minus infinity, has it always do so.
+        With the default result of minus infinity, the master always shortens it.
         """
         return -math.inf
 

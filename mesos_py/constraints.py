@@ -26,8 +26,9 @@ REGION: Final = "region"
 ZONE: Final = "zone"
 MAX_PATTERN_CHARS: Final = 1000
 
-# An agent counts as having one of these attributes for each image runtime that it lacks. Asking for
-# its absence also works with older agents and masters. No real attribute has a colon in its name.
+# An agent counts as having one of these attributes for each image runtime that it lacks. Requiring
+# that the attribute is absent also works with older agents and masters. No real attribute has a
+# colon in its name.
 _LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 _PSEUDO: Final = {
@@ -283,7 +284,7 @@ def compile_pattern(path: str, text: str) -> re2._Regexp:
 
 @lru_cache(maxsize=64)
 def _shared(names: frozenset[str]) -> frozenset[str]:
-    """Return one object for equal sets, because even an empty set takes 216 bytes."""
+    """Intern a set of names to save memory, because even an empty set takes 216 bytes."""
     return names
 
 

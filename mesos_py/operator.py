@@ -726,7 +726,8 @@ class OperatorClient:
         raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
 
     def _stub(self, address: Address) -> OperatorServiceStub:
-        # A channel keeps the certificates that it was opened with, which may be revoked by now.
+        # Cache by TLS settings too, because an open channel keeps its old, maybe revoked
+        # certificate.
         key = (address, self.identity.tls())
         if key not in self._channels:
             self._channels[key] = rpc.open_blocking_channel(address, self.identity)

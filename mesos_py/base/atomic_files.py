@@ -78,7 +78,7 @@ class DirectoryLock:
                 value=str(directory),
                 pid=holder,
             ) from None
-        # The lock also works on a full disk.
+        # Writing the PID is optional, so that locking also works on a full disk.
         with contextlib.suppress(OSError):
             os.ftruncate(self._fd, os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0))
 

@@ -32,7 +32,7 @@ T = TypeVar("T")
 Db: TypeAlias = sqlite3.Connection
 
 NAME: Final = "history.sqlite"
-# Left free for the registry or the checkpoint, without which the daemon cannot work.
+# Disk space left free for the registry or the checkpoint, without which the daemon cannot work.
 RESERVED_BYTES: Final = 64 << 20
 _ROWS_PER_INSERT: Final = 256
 _STEPS_PER_CANCEL_CHECK: Final = 1_000_000
@@ -72,12 +72,15 @@ class HistoryFile:
         self._corrupt = False
         self._problem = ""
         self._writer = ThreadPoolExecutor(1, "history-writer")
-        # Separate, so that a lookup never waits for a report.
+        # Lookups and scans have separate threads, so that a lookup never waits for a slow report.
         self._lookups = ThreadPoolExecutor(1, "history-lookup")
         self._scans = ThreadPoolExecutor(2, "history-scan")
 
     async def write(self, change: Callable[[Db], T]) -> T:
-        """Run `change` in a transaction, again if the file is replaced. Raises Unavailable."""
+        """Run `change` in a transaction.
+
+        It is retried if the database file has to be replaced. Raises Unavailable.
+        """
         return await asyncio.wrap_future(self._writer.submit(self._write, change))
 
     async def read(self, query: Callable[[Db], T], *, scan: bool = False) -> T:
@@ -217,7 +220,7 @@ def _is_corruption(error: Exception) -> bool:
     return (
         isinstance(error, _ForeignFile | DecodeError)
         or getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))
-        # These have no error code of their own.
+        # These kinds of corruption have no error code of their own.
         or str(error).startswith(("no such table", "Could not decode", "unsupported file format"))
     )
 

@@ -18,12 +18,12 @@ import signal
 import struct
 from typing import Final
 
-# These have the same numbers on all architectures except Alpha and MIPS.
+# These system calls have the same numbers on all architectures except Alpha and MIPS.
 _SYS_PIDFD_SEND_SIGNAL: Final = 424
 _SYS_PIDFD_OPEN: Final = 434
 _SYS_OPENAT2: Final = 437
 _SYS_MOUNT_SETATTR: Final = 442
-# For glibc before 2.27, which has no wrapper.
+# The system call number by architecture, for glibc before 2.27, which has no wrapper.
 _SYS_MEMFD_CREATE: Final = {"x86_64": 319, "aarch64": 279, "ppc64le": 360}
 _MFD_CLOEXEC: Final = 1
 _AT_FDCWD: Final = -100
@@ -67,7 +67,7 @@ def memfd_create(name: str) -> int:
         return os.memfd_create(name, _MFD_CLOEXEC)
     if hasattr(_libc, "memfd_create"):
         return _checked(_libc.memfd_create(os.fsencode(name), _MFD_CLOEXEC))
-    # -1 fails with ENOSYS.
+    # On an unknown architecture, system call -1 fails with ENOSYS.
     number = _SYS_MEMFD_CREATE.get(os.uname().machine, -1)
     return _syscall(number, os.fsencode(name), _MFD_CLOEXEC)
 

@@ -40,10 +40,11 @@ def total_needs(
     max_needs: int = MAX_NEEDS,
     max_bytes: int = MAX_BYTES,
 ) -> list[Need]:
-    """Return the needs of running and then of waiting tasks, leaving out the last if necessary.
+    """Return the needs of running tasks, then of waiting tasks, truncated to the given limits.
 
-    The master matches holdings to needs in order. Tasks that are tied to an agent come first, or
-    another need could take their holdings and leave theirs unmet.
+    The master matches a framework's resources to its needs in order. Needs that are tied to an
+    agent come first. Otherwise an unconstrained need could be matched to that agent's resources,
+    and the tied need would appear unmet.
     """
     if len(running) > max_needs // 2:
         merged: Counter[Running] = Counter()
@@ -151,7 +152,7 @@ class Demand:
         """Return the needs of the running tasks and of the remaining tasks of `jobs`."""
         self.changed, self._agents = False, len(view.agents)
         self._units = {job: self._units_of(job) for job in jobs}
-        # A new master never reports the tasks of an agent that it does not know.
+        # Skip tasks on unknown agents, because a new master never reports that they have ended.
         running = Counter(key for agent, key in self._running.values() if agent in view.agents)
         ordered = sorted(self._units, key=lambda job: -job.precedence)
         waiting = (need for job in ordered for need in self._waiting(job))
@@ -161,7 +162,8 @@ class Demand:
         units = [self._units[job].get(task.task_id.value) for task in job.tasks]
         counts = Counter(map(id, units))
         if job.gang and len(counts) > 1:
-            # A need has one size, and revoking for a part of a gang would kill tasks in vain.
+            # Declare nothing for a gang of mixed tasks. A need has one size, and revoking for only
+            # part of a gang would kill tasks in vain.
             return []
         distinct = {id(unit): unit for unit in units if unit is not None}
         needs = [replace(unit, count=counts[key], gang=job.gang) for key, unit in distinct.items()]

@@ -150,7 +150,7 @@ class JobLoop:
         job, outlook, refusals = entry.job, view.outlook, entry.backoff.refusals
         attempt = partial(self._place, job)
         need: Need | None = None
-        # Precedence does not depend on what the master has booked.
+        # A job that preempts by precedence ignores the master's bookings.
         if self.demand is not None and not job.preempt and (outlook.ready or outlook.blocked):
             need = self.demand.only_need(job)
         if need is None:
@@ -214,7 +214,10 @@ class JobLoop:
 
 
 def _has_room(transaction: Transaction, job: Job) -> bool:
-    """Return whether the first task that `place` left out fits, as often as a gang requires."""
+    """Return whether the first unplaced task fits.
+
+    For a gang, it must fit once per unplaced task.
+    """
     task = next(each for each in job.tasks if each.task_id.value not in transaction)
     size, agent_id = Resources.from_proto("resources", task.resources), task.agent_id.value
     missing = len(job.tasks) - len(transaction) if job.gang else 1

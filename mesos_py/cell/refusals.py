@@ -23,7 +23,7 @@ T = TypeVar("T")
 REFUSALS: Final = frozenset({Rejection.GUARANTEE, Rejection.NOT_ALLOWED})
 # The longest pause before other agents are tried.
 ELSEWHERE_S: Final = 0.05
-# The longest pause between passes. A refused agent may be booked for this framework by then.
+# The longest pause before refused agents are tried again, in case the master has booked them.
 AGAIN_S: Final = 1.0
 
 
@@ -35,9 +35,13 @@ class Refusals:
         self._max_pause_s: float | None = None
 
     def record(self, commit: Commit, result: CommitResult) -> None:
-        """Learn from a final result. A gang may keep the claims that preceded a refusal."""
+        """Record which agents refused claims in a commit's final result.
+
+        On such an agent, a gang may still claim the resources of the members that preceded the
+        refused member.
+        """
         refused = {each.task_id for each in result.rejections if each.reason in REFUSALS}
-        # The longer pause comes once per pass over the agents.
+        # Pause for AGAIN_S only at the first refusal of each pass over the agents.
         self._max_pause_s = None if not refused else ELSEWHERE_S if self.allowed else AGAIN_S
         agents = {each.agent_id for each in result.rejections if each.task_id in refused}
         self.allowed.update(dict.fromkeys(agents, EMPTY))

@@ -52,7 +52,7 @@ class SharedStateScheduler(Scheduler, ABC):
         self.__restate_s = -math.inf
         # Task ID -> agent ID and transaction ID, until the task is rejected or ends.
         self.__claimed: dict[str, tuple[str, str]] = {}
-        # Subclasses override `status_update` without calling the inherited method.
+        # Wrap `status_update`, because subclasses override it without calling the base method.
         self.__status_update = self.status_update
         self.status_update = self.__on_status  # type: ignore[method-assign]
 
@@ -149,7 +149,7 @@ class SharedStateScheduler(Scheduler, ABC):
         """Requeue the rejected tasks."""
         with self._lock:
             for rejection in result.rejections:
-                # The rejected claim may have repeated the ID of a running task.
+                # Check the transaction, because a rejected claim may reuse a running task's ID.
                 origin = self.__claimed.get(rejection.task_id)
                 if origin is not None and origin[1] == result.transaction_id:
                     del self.__claimed[rejection.task_id]

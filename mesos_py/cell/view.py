@@ -15,7 +15,7 @@ from mesos_py.resources.overlap import without
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
 
-# How the master's reasons begin for faults from which an agent recovers by itself.
+# Prefixes of the `inactive` reasons from which an agent can recover by itself.
 _TEMPORARY = ("the agent is unhealthy", "the agent is disconnected", "the agent is unresponsive")
 
 
@@ -142,7 +142,7 @@ def _read_outlook(message: cell.Outlook) -> Outlook:
 
 
 def _gpu_surplus(total: Resources, free: Resources) -> Resources:
-    """Return an agent's free resources without the CPUs and memory that its free GPUs keep."""
+    """Return an agent's free resources, minus the CPUs and memory set aside for its free GPUs."""
     if not (free_gpus := free.plain.scalars.get("gpus", 0)):
         return free
     return without(free, Resources(kept_for_gpus(total.plain.scalars, free_gpus)))

@@ -18,7 +18,8 @@ from mesos_py.telemetry import logs
 log = logs.get("daemon")
 
 _TEMPORARY: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
-# These errors mean that the path itself is wrong. A mount or a repair can end any other.
+# These errors mean that the path itself is wrong. Other errors may go away after a mount or a
+# repair.
 _WRONG_PATH: Final = frozenset({errno.ENOTDIR, errno.EISDIR, errno.ENAMETOOLONG, errno.ELOOP})
 _SQLITE_ACCESS: Final = ("SQLITE_CANTOPEN", "SQLITE_IOERR", "SQLITE_READONLY", "SQLITE_BUSY")
 

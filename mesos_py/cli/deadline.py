@@ -17,7 +17,7 @@ from mesos_py.base.exit_codes import Exit
 
 # The time for an orderly exit, after which the process is ended.
 GRACE_S: Final = 5.0
-# Timers overflow somewhere above this.
+# The longest timeout, because much larger values overflow the timers.
 _MAX_S: Final = 1e8
 
 
@@ -26,7 +26,10 @@ class _Expired(BaseException):
 
 
 class Deadline:
-    """A time limit, or none. As a context manager, it ends a process `grace_s` after that."""
+    """An optional time limit.
+
+    As a context manager, it kills this process `grace_s` after expiry.
+    """
 
     def __init__(self, timeout_s: float | None, program: str, grace_s: float = GRACE_S) -> None:
         self._grace_s, self._extra_s = grace_s, 0.0

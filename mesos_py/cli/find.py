@@ -115,7 +115,10 @@ def task_or_ended(client: OperatorClient, text: str, framework_text: str | None)
 
 
 def _without_earlier_runs(name: str, tasks: Iterable[Task]) -> list[Task]:
-    """Sort tasks newest first, dropping those of this name that ended before another began."""
+    """Sort tasks newest first, and drop earlier runs of the task called `name`.
+
+    An earlier run is a task of that name that ended before the newest such task was launched.
+    """
     ordered = sorted(tasks, key=lambda each: launch_key(each)[-1], reverse=True)
     last_s = next((each.launched_time for each in ordered if each.name == name), 0.0)
 

@@ -28,7 +28,8 @@ def task_or_instance(
         return find.task(client, text, framework, prefer_live=True)
     except Conflict as ambiguous:
         ids: Any = ambiguous.fields.get("ids", ())
-        # Asking for a job would start the job scheduler on a cluster that has no jobs.
+        # Look for a job only if the IDs look like a job's, because a lookup starts the job
+        # scheduler.
         if not all(each.startswith(f"{text.replace('/', '_')}.") for each in ids):
             raise
         try:
@@ -51,7 +52,7 @@ def task_of(client: OperatorClient, job: _Json, index: int | None) -> Task:
 def choose(job: _Json, index: int | None) -> _Json:
     """Select a task from a job's status. Raises Conflict, which lists the choices."""
     name = job["name"]
-    # During an update an instance has two tasks. The preferred one comes last and so remains.
+    # During an update, an instance has two tasks. The preferred task sorts last, so it wins.
     best = {(each["run"], each["index"]): each for each in sorted(job["tasks"], key=_preference)}
     rows = [best[key] for key in sorted(best)]
     if not rows:
@@ -81,7 +82,7 @@ def _listed(rows: list[_Json]) -> str:
 
 
 def _status(client: OperatorClient, name: str) -> _Json:
-    # A colon would select another route of the jobs API.
+    # Job names have no colon, and the jobs API would read "NAME:x" as an action.
     if ":" in name:
         raise NotFound("job", name)
     return dict(content_of(client.call_jobs(make_request("GET", f"/jobs/{name}", ALL_TASKS))))

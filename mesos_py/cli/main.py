@@ -206,7 +206,7 @@ def script() -> NoReturn:
     try:
         main()
     except SystemExit as ended:
-        # Only an ordinary exit waits for other threads.
+        # Use the fast exit only without other threads, because it does not wait for them.
         is_alone = sum(not each.daemon for each in threading.enumerate()) == 1
         if group.is_frequent and is_alone and isinstance(ended.code, int):
             process.exit_now(ended.code)

@@ -35,6 +35,6 @@ def exit_now(code: int) -> NoReturn:
             if stream is not None and not stream.closed:
                 stream.flush()
     except OSError:
-        # An ordinary exit reports the lost output and changes the exit code.
+        # Fall back to a normal exit, which reports the lost output and changes the exit code.
         sys.exit(code)
     os._exit(code)

@@ -25,7 +25,7 @@ _MAX_NAMED: Final = 3
 
 @contextlib.contextmanager
 def noting_short(client: OperatorClient) -> Iterator[None]:
-    """Print a note for each reservation that lacks more after the block than before it."""
+    """Print a note for each advance reservation whose shortfall grows during the `with` block."""
     before = {each.reservation.name: each.missing for each in _listed(client)}
     yield
     for status in _listed(client) if before else ():

@@ -526,7 +526,7 @@ def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
             each.check(value)
     except (InvalidValue, ValueError) as error:
         reason = error.reason if isinstance(error, InvalidValue) else str(error)
-        # Raised here, so that a daemon can see from the context that a file was unreadable.
+        # Raise inside the handler, so that `__context__` shows a daemon that a file was unreadable.
         raise InvalidValue(
             each.name,
             "***" if each.secret else given,

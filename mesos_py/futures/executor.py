@@ -268,7 +268,8 @@ class ClusterExecutor(Executor):
             future.fail(error)
             return future
         if sum(map(len, chunks)) < 4096:
-            # One frame is cheaper than two. The calls of a map share a larger function's chunks.
+            # Send a small call as one frame. Larger calls stay in chunks, so that the calls of a
+            # map can share the pickled function.
             chunks = [b"".join(chunks)]
         self._session.modules.update(key if isinstance(key, CodeType) else None)
         return self._session.submit(key, chunks, self._options)

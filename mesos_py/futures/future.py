@@ -35,7 +35,7 @@ class CallFuture(Future[Any]):
         return True
 
     def abandon(self) -> None:
-        """Cancel the call now, or else if a worker returns it."""
+        """Cancel the call. If a worker has it, cancel it when the worker returns it unstarted."""
         self._abandoned = True
         self.cancel()
 
@@ -80,7 +80,7 @@ def load_exception(chunks: list[bytes], where: str) -> BaseException:
         last_line = text.rpartition("\n")[2]
         error = CallFailed(f"{where} raised an exception that the client cannot load: {last_line}")
     text = _FRAME_WITHOUT_SOURCE.sub(_add_source, text)
-    # A frozen dataclass would refuse a plain assignment.
+    # Bypass the exception's own __setattr__, because it may be a frozen dataclass.
     BaseException.__setattr__(error, "__cause__", RemoteTraceback(f"in {where}\n{text}"))
     return error
 

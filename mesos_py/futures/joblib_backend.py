@@ -39,7 +39,7 @@ class ClusterBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
             raise InvalidValue("n_jobs", n_jobs, "must not be 0")
         if n_jobs is not None and n_jobs > 0:
             return n_jobs
-        # For a result of 1, joblib would run the loop in the client.
+        # Return at least 2, because with 1, joblib would run the loop in the client.
         return max(2, (self._limit or DEFAULT_MAX_WORKERS) + 1 + (n_jobs or -1))
 
     def configure(self, n_jobs: int | None = -1, parallel: Any = None, **_: Any) -> int:

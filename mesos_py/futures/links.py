@@ -146,7 +146,7 @@ class Link:
 
     async def _read(self, reader: asyncio.StreamReader) -> None:
         decoders = {kind: codecs.getincrementaldecoder("utf-8")("replace") for kind in _STREAMS}
-        # By kind, because an exception or a crash can cut a result short.
+        # Buffer each kind of message separately, because an error can interrupt a partial result.
         chunks: dict[int, list[bytes]] = {}
         while True:
             frame = await wire.read_frame(reader)

@@ -32,7 +32,7 @@ class ChunkWriter:
         self.rest = b""
 
     def write(self, data: bytes) -> None:
-        # The pickler passes large arrays as they are, in any shape and order.
+        # Take a flat view of the bytes, because the pickler passes large arrays in their own shape.
         view = pickle.PickleBuffer(data).raw()
         while len(view) > (room := CHUNK_BYTES - len(self.rest)):
             self._emit(self.rest + view[:room])
@@ -117,7 +117,7 @@ def dump(value: object) -> list[bytes]:
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
     pickler = Pickler(writer)
-    # By default, each pickle has its own globals, and calls would not see the initializer's.
+    # Share the main module's globals between pickles, so that calls see what the initializer set.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
     pickler.dump(value)
     return [*chunks, writer.rest]

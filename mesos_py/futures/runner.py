@@ -119,7 +119,7 @@ def main() -> None:
     del sys.argv[1:]
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     with contextlib.suppress(OSError):
-        # The supervisor should survive an OOM kill and report it.
+        # Make the OOM killer choose this process, so that the supervisor can report the kill.
         Path("/proc/self/oom_score_adj").write_text("1000")
     for descriptor in (channel, marker):
         os.set_inheritable(descriptor, False)

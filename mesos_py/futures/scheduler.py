@@ -50,13 +50,13 @@ from mesos_py.wait_reasons import fetch_findings, main_reason
 log = logs.get("futures")
 
 _TICK_S: Final = 0.25
-# The idle timeout while another size of the same executor waits for resources.
+# The shorter idle timeout that applies while workers of another size wait for resources.
 _CROWDED_IDLE_S: Final = 0.5
 # How long a shutdown lets idle workers run their exit handlers.
 _EXIT_S: Final = 3.0
 # A preemption that loses this much of a call is worth a warning.
 _WARN_LOST_S: Final = 60.0
-# A larger call takes too long to send again if a worker returns it.
+# Larger calls are not batched, because they are slow to resend if a worker returns them.
 _MAX_BATCHED_BYTES: Final = 64 * 1024
 
 
@@ -244,7 +244,7 @@ class CallScheduler(PoolScheduler[CallPool]):
             secret_env={wire.SETTINGS_VARIABLE: json.dumps(own)},
             uris=settings.uris,
             container=settings.container,
-            # An image's own user could not write to the sandbox.
+            # Override the image's default user, which could not write to the sandbox.
             user=None if settings.container is None else settings.user,
             revocation_cost=0 if settings.preemptible else None,
         )
@@ -411,7 +411,8 @@ class CallScheduler(PoolScheduler[CallPool]):
     # --- Core thread: stopping -------------------------------------------------------------------
 
     def _on_error(self, message: str) -> None:
-        # The master sends the same message after a teardown, which must be final.
+        # An expired failover timeout and a teardown give the same message. Only an expiry allows a
+        # new subscription.
         if message.endswith("has been removed") and self._pool.may_have_expired(time.time()):
             self.expired = True
             message += " while the client was suspended or cut off; submit the call again"

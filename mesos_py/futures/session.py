@@ -99,7 +99,8 @@ class Session:
                 self.modules,
                 self._is_crowded,
                 self._release_if_stopped,
-                # A later size may start during an outage, for which `agent_timeout` is the limit.
+                # Only the first scheduler times out on connecting. Later schedulers may start
+                # during an outage, and rely on `agent_timeout`.
                 connect_timeout_s=None if self._schedulers else _CONNECT_S,
             )
             self._schedulers = {**self._schedulers, size: found}

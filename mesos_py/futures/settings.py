@@ -33,7 +33,8 @@ _THREAD_VARIABLES: Final = (
     "POLARS_MAX_THREADS",
     "LOKY_MAX_CPU_COUNT",
 )
-# Runs on any Python, so that it can name the difference. Uploads must not shadow our modules.
+# This script runs on any Python version, so that it can report a version mismatch. It removes the
+# current directory from sys.path, so that uploads cannot shadow mesos-py.
 _BOOTSTRAP: Final = """\
 import sys
 sys.path[:] = filter(None, sys.path)
@@ -76,7 +77,7 @@ class Settings:
 
     def environment(self, size: ExecutorSize) -> dict[str, str]:
         threads = str(max(1, int(size.cpus or 1)))
-        # The libraries' own variables would override a given OMP_NUM_THREADS.
+        # Copy the user's OMP_NUM_THREADS to the library-specific variables, which take precedence.
         if self.env.get("OMP_NUM_THREADS", "").isdigit():
             threads = self.env["OMP_NUM_THREADS"]
         return {**dict.fromkeys(_THREAD_VARIABLES, threads), **self.env}
@@ -114,7 +115,7 @@ def seconds(field: str, value: object) -> float:
 
 
 class _InvalidCount(InvalidValue, ValueError):
-    """Also a ValueError, which the standard executors raise for the same arguments."""
+    """An invalid count. It is also a ValueError, to match the standard executors."""
 
 
 def positive(field: str, value: object, high: int = sys.maxsize) -> int:

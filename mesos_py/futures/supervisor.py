@@ -89,7 +89,7 @@ class _RunnerProcess:
     def _watch(self) -> None:
         # Leave the zombie, so that no other process can get the ID before `stop` signals it.
         os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOWAIT)
-        # A forked child may still hold the socket open.
+        # Shut down the socket explicitly, because a child of the runner may still hold it open.
         self._disconnect()
 
     def _disconnect(self) -> None:
@@ -209,7 +209,7 @@ class _Supervisor:
             if kind == Kind.CRASHED and -code in (signal.SIGKILL, signal.SIGTERM):
                 await asyncio.sleep(_KILL_REPORT_S)
             if not call_id:
-                # Unlike an exception, this may be the host's fault, so the pool should retry.
+                # The initializer crashed. The host may be at fault, so exit and let the pool retry.
                 self.failure = f"the initializer {describe_exit(code)}{memory_hint(code)}"
                 raise EOFError from None
         runner.writer.transport.abort()
@@ -241,7 +241,7 @@ def _write_modules(files: dict[str, bytes]) -> None:
 
 def _tls_context(pem: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    # The key must not reach the sandbox, whose files can be downloaded.
+    # Keep the key in memory, because files in the sandbox can be downloaded.
     with os.fdopen(memfd_create("key"), "wb", buffering=0) as file:
         file.write(pem.encode())
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
@@ -288,7 +288,8 @@ async def _serve(settings: dict[str, Any]) -> str | None:
 
 def main() -> None:
     """Run the worker that the settings in the environment describe."""
-    # An image may start elsewhere. Other tasks start there, but may be unable to use the path.
+    # An image may start outside the sandbox. A task without an image is already there, but may lack
+    # access to the sandbox's parent directories.
     with contextlib.suppress(PermissionError):
         os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     with contextlib.suppress(AttributeError):

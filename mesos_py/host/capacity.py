@@ -29,7 +29,7 @@ def capacity(cgroups: Iterable[str]) -> Capacity:
     cpus: float = len(os.sched_getaffinity(0))
     mem_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     for path in cgroups:
-        # No limit is written as "max" on v2, and as -1 or a huge number on v1.
+        # An unlimited value is written as "max" on v2, and as -1 or a huge number on v1.
         quota = _words(path, "cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us")
         if len(quota) == 2 and quota[0].isdigit():
             cpus = min(cpus, int(quota[0]) / int(quota[1]))

@@ -13,7 +13,8 @@ from mesos_py.http.presence import DEFAULTS, REQUIRED
 # Field numbers from here on are mesos-py extensions.
 OURS: Final = 1000
 
-# By C++ type, which also covers the sint, fixed and sfixed encodings.
+# The range of each integer type. The key is the C++ type, which also covers the sint, fixed and
+# sfixed encodings.
 _INTEGERS: Final[dict[int, tuple[int, int]]] = {
     FieldDescriptor.CPPTYPE_INT32: (-(2**31), 2**31 - 1),
     FieldDescriptor.CPPTYPE_INT64: (-(2**63), 2**63 - 1),

@@ -18,8 +18,9 @@ def is_rebinding(headers: Mapping[str, str], allowed_hosts: Collection[str]) -> 
 def _is_browser(headers: Mapping[str, str]) -> bool:
     if "Origin" in headers or "Sec-Fetch-Site" in headers:
         return True
-    # A same-origin GET over plain HTTP has neither, and a page can replace User-Agent. It cannot
-    # remove Accept-Language or add Sec-Fetch-Mode, both of which Node.js sends.
+    # A same-origin GET over plain HTTP has neither header, and a page can replace User-Agent. But a
+    # page cannot remove Accept-Language or add Sec-Fetch-Mode. Node.js sends both, so
+    # Accept-Language alone identifies a browser.
     if "Accept-Language" in headers:
         return "Sec-Fetch-Mode" not in headers
     agent = headers.get("User-Agent", "")

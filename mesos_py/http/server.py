@@ -360,7 +360,7 @@ async def _handle_expect(request: web.Request) -> web.StreamResponse | None:
         return text(417, f"Expect: {expected[:100]!r}: must be 100-continue\n")
     is_stream = request.headers.get("Content-Type") == RECORDIO
     if (request.content_length or 0) > request.client_max_size and not is_stream:
-        return None  # The handler rejects it, so do not ask for the body.
+        return None  # The handler rejects an oversized body, so do not ask for it.
     await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     # The interim response does not count as output of the final one.
     request.writer.output_size = 0

@@ -21,7 +21,8 @@ def pin(container: ContainerInfo, digest: str, *, has_peers: bool) -> None:
     if digest:
         container.image_digest = digest
     elif has_peers:
-        # The peers' agents may have another version, or be unable to pull a stale one.
+        # Resolve the tag again. A cached image may differ from the one on the peers' agents, and
+        # the peers may be unable to pull its digest.
         container.refresh_image = True
 
 

@@ -8,7 +8,7 @@ TOKEN_VARIABLE: Final = "MESOS_PY_JOB_TOKEN"
 TOKEN_PREFIX: Final = "job-"
 # The only gRPC method that accepts a job token.
 GRPC_METHOD: Final = "/mesos_py.v1.operator.OperatorService/CallJobs"
-# Below /jobs/v1. The leader itself answers it, so that a token's holder can find the leader.
+# A path below /jobs/v1 that the leader answers itself. Token holders use it to find the leader.
 PROBE_PATH: Final = "/credential"
 
 

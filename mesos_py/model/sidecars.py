@@ -51,7 +51,7 @@ def check_processes(task: pb.TaskInfo) -> None:
 
 def _check_process(where: str, process: pb.TaskProcess, *, is_step: bool) -> None:
     command, timeout_ns = process.command, process.timeout.nanoseconds
-    # Only the task's user is authorized.
+    # A step or sidecar cannot set a user, because the ACLs are checked only for the task's user.
     if command.user:
         raise InvalidValue(f"{where}.command.user", command.user, "can only be set for the task")
     if command.uris:

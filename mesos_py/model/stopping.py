@@ -17,7 +17,7 @@ _STANDARD: Final = (
     "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP "
     "TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
 )
-# The numbers of Linux, because a client may run on a system that has others.
+# Linux signal numbers are hard-coded, because the client's system may number them differently.
 SIGNALS: Final = {
     **{f"SIG{name}": number for number, name in enumerate(_STANDARD.split(), 1)},
     "SIGRTMIN": 34,

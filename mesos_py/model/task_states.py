@@ -50,11 +50,11 @@ REPORTED: Final = TERMINAL.union(_PROGRESS)
 # States that a task record may have. TASK_UNKNOWN occurs only in reconciliation responses.
 STORED: Final = REPORTED | {TASK_UNREACHABLE}
 
-# Ends the message of a reconciliation answer that has `not_on_agent`. Masters and schedulers before
-# 0.3.0 have only this text.
+# The message suffix of a reconciliation response that has `not_on_agent`. Masters and schedulers
+# before 0.3.0 have only this text.
 NOT_ON_AGENT: Final = "its agent does not have it"
-# Ends the message of a task lost to scheduled maintenance. Its state and reason equal those after
-# a crash, and existing schedulers depend on them.
+# The message suffix of a task that was lost to scheduled maintenance. The state and reason are the
+# same as after an agent crash, and cannot change because schedulers depend on them.
 MACHINE_DOWN: Final = "shut down: its machine is down for maintenance"
 
 

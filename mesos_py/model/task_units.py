@@ -91,7 +91,7 @@ def unit_labels(labels: Labels) -> UnitLabels:
 
 
 def loses_work(status: TaskStatus, labels: Labels) -> bool:
-    """Return whether a task was preempted and must start over, which a service need not."""
+    """Return whether a task lost work to a preemption. Instances of services lose no work."""
     return is_preempted(status) and not unit_labels(labels).service
 
 

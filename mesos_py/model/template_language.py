@@ -69,7 +69,7 @@ ENVIRONMENT: Final = _Environment(
     finalize=_printable,
     extensions=["jinja2.ext.loopcontrols"],
 )
-# Random output would restart or signal a task at every refresh.
+# Remove the random functions, whose output would restart or signal a task at every refresh.
 del ENVIRONMENT.filters["random"], ENVIRONMENT.globals["lipsum"]
 ENVIRONMENT.filters.update(
     b64encode=lambda value: base64.b64encode(str(value).encode(errors="surrogateescape")).decode(),
@@ -107,7 +107,7 @@ def _keys_in(found: list[nodes.Node]) -> tuple[tuple[str, str, int], ...]:
         match node:
             case nodes.Test() | nodes.Filter(name="default" | "d"):
                 guarded.add(_key_of(node.node))
-            # The template has its own value of this name, or asks what is `in` the table.
+            # Do not check a table's keys if the template shadows its name or tests it with `in`.
             case (
                 nodes.Name(name=name, ctx="store" | "param")
                 | nodes.Operand(expr=nodes.Name(name=name))

@@ -167,7 +167,8 @@ class Relay:
             self._detector.failed(address)
 
     def _stub(self, address: Address) -> OperatorServiceAsyncStub:
-        # A channel keeps the certificates that it was opened with, which may be revoked by now.
+        # Cache by TLS settings too, because an open channel keeps its old, maybe revoked
+        # certificate.
         key = (address, self._identity.tls())
         if key not in self._channels:
             self._channels[key] = rpc.open_channel(address, self._identity)

@@ -106,7 +106,7 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         """Let a member finish its work, if the pool does not kill it at once."""
 
     def _on_suitable(self, agent_ids: frozenset[str] | None) -> None:
-        """Handle news of the agents that would fit a member. None means unknown."""
+        """Handle a change in the agents that would fit a member. None means unknown."""
         self._pool.set_suitable(agent_ids)
 
     def _kill_grace_s(self) -> float | None:
@@ -116,7 +116,8 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
     # --- Scheduler callbacks ---------------------------------------------------------------------
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        # The first request finds tasks that the pool has given up on, the second lost members.
+        # Implicit reconciliation finds tasks that the pool has given up on. Explicit reconciliation
+        # finds members that were lost.
         driver.reconcile_tasks()
         self._core.post(lambda: driver.reconcile_tasks(self._pool.tasks(), until_answered=True))
 

@@ -8,7 +8,10 @@ from mesos_py.resources.vector import EMPTY, Resources, total
 
 
 def for_role(resources: Resources, role: str, *, refines: bool = False) -> Resources:
-    """Drop the reservations that a framework in `role` cannot use. Offers never contain those."""
+    """Remove the reserved resources that a framework in `role` cannot use.
+
+    Offers are already filtered in this way.
+    """
     if not resources.has_reserved:
         return resources
     return resources.only(lambda key: is_for(key, role) and (refines or not is_refined(key)))

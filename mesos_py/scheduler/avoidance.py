@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # each time that it runs out.
 FIRST_WAIT_S: Final = 300.0
 MAX_WAIT_S: Final = 3600.0
-# The wait if it is unknown whether a better agent exists. An idle one is offered within this time.
+# How long a retry waits if no better agent is known. An idle agent is offered within this time.
 UNKNOWN_WAIT_S: Final = 3.0
 # How often a scheduler should call `Avoidance.avoided` for its waiting retries.
 REVIEW_S: Final = 1.0
@@ -94,7 +94,7 @@ class Avoidance:
         if history is None or (suitable is not None and not suitable):
             return NO_AGENTS
         own, suspects = history.failures, self.suspects
-        # Thousands of retries can then share one set.
+        # Reuse `suspects` if possible, so that thousands of retries share one set.
         worse = suspects if suspects.issuperset(own) else suspects.union(own)
         if suitable is not None and worse.issuperset(suitable):
             scores = {each: count + (each in suspects) for each, count in own.items()}

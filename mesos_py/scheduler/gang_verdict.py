@@ -18,7 +18,7 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 
 class Verdict(StrEnum):
-    """What follows an attempt of a gang. The job scheduler stores these values in the registry."""
+    """The outcome of a gang's attempt. The job scheduler stores these values in the registry."""
 
     SUCCEEDED = "succeeded"
     FAILED = "failed"

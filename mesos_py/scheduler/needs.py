@@ -77,7 +77,7 @@ def _unpickle(need: Need, state: list[Any]) -> None:
     Need.__init__(need, *state)
 
 
-# `dataclass` would overwrite a method in the class body.
+# Assign the method here, because `dataclass` would overwrite a `__setstate__` in the class body.
 Need.__setstate__ = _unpickle  # type: ignore[attr-defined]
 
 # The tuple form is (name, resources, count).

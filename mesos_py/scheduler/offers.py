@@ -11,7 +11,7 @@ from mesos_py.v1.types_pb2 import Offer
 
 # Number of ended offers whose outcome is remembered.
 REMEMBERED: Final = 10_000
-# A time limit comes back from the master through two conversions between seconds and nanoseconds.
+# The tolerance for a time limit that was converted to nanoseconds and back.
 _ROUNDING_S: Final = 1e-6
 
 

@@ -72,7 +72,7 @@ def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -
 
 
 def most_in_one_group(agents: Iterable[tuple[object, str | None, int]]) -> int:
-    """Return the most members that fit on agents with one value. See `tightest_groups`."""
+    """Return the most members that fit on agents that share one attribute value."""
     room: dict[str, int] = {}
     for _, value, slots in agents:
         if value is not None:

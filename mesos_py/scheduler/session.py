@@ -518,7 +518,7 @@ class SchedulerSession:
         entries = validation.reconcile_entries(tasks)
         pairs = [(each.task_id.value, each.agent_id.value) for each in entries]
         if pairs and self.standing_by:
-            self.reconcile(pairs)  # Reports the refusal.
+            self.reconcile(pairs)  # On a standby, this call reports REFUSED.
         elif pairs:
             self._reconciliation.add(pairs, self._clock.now().monotonic_s)
 

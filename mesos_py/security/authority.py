@@ -290,7 +290,7 @@ class Authority:
         """Return whether the principal had credentials, and all of them were revoked."""
         if found := [each for each in self.issued() if each.principal == name]:
             return all(each.revoked for each in found)
-        # Version 1 has no record of revoked tokens but the identity's file.
+        # In a version 1 directory, a leftover token file is the only trace of a revoked token.
         token = self.directory / checked_name(name) / TOKEN_FILE
         return name in self.ca.state().revoked or token.exists()
 

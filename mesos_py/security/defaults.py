@@ -75,7 +75,7 @@ def check_master(field: str, text: str) -> str:
     if "@" in text:
         secret = "the ZooKeeper password, which is for masters" if is_zookeeper else "credentials"
         raise InvalidValue(field, "...@" + text.rpartition("@")[2], f"must not contain {secret}")
-    # The rest of a ZooKeeper URL is checked by the election, which depends on this package.
+    # Check only the hosts. Importing the election package's URL parser would be circular.
     hosts = text.partition("://")[2].partition("/")[0] if is_zookeeper else text
     for part in hosts.strip().split(","):
         parse_address(part, field)

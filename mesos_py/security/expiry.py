@@ -36,7 +36,7 @@ def server_expiry(tls: Tls, connection: ssl.SSLSocket | ssl.SSLObject) -> Expiry
 
     pem = peer_chain(asyncio.BaseTransport({"ssl_object": connection})) or b""
     sent = certificates.parse_certificates("certificate", "the server's", pem)
-    # Without a path, an extra certificate may be an obsolete one that verification ignored.
+    # If no trusted path is found, use only the leaf. The other certificates may be obsolete.
     path = tls.trust.path(sent) or sent[:1]
     expires_s = chains.expiry_s(path)
     return Expiry(expires_s, _authority(path[1:], expires_s))

@@ -295,9 +295,10 @@ class Guard:
         return None if digest_of(token) in self._authenticator.tokens else self.job_login(token)
 
     def read_ahead(self, certificate: bytes) -> bytes:
-        """Return an equal `certificate` that `caller` need not parse and verify again.
+        """Parse and verify a certificate in advance, and return a copy that caches the result.
 
-        A standby thus does that work before a failover. Revocation and expiry are not cached.
+        A standby uses this to speed up `caller` after a failover. Revocation and expiry are not
+        cached.
         """
         return certificate if self.tls is None else self.tls.current.trust.read_ahead(certificate)
 
@@ -395,7 +396,7 @@ def peer_chain(transport: asyncio.BaseTransport | None) -> bytes | None:
 def _read_chain(connection: ssl.SSLObject) -> str:
     if (own := connection.getpeercert(binary_form=True)) is None:
         return ""
-    # The verified chain is not available in a resumed session.
+    # Read the unverified chain, because a resumed session has no verified chain.
     if sys.version_info >= (3, 13):
         blocks = map(ssl.DER_cert_to_PEM_cert, connection.get_unverified_chain())
     else:

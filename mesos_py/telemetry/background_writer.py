@@ -27,7 +27,7 @@ class BackgroundWriter:
     def __init__(self, fd: int) -> None:
         self._fd = os.dup(fd)
         self._queue: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        # Each is updated by only one thread.
+        # These counters need no lock, because each is updated by only one thread.
         self._accepted_bytes = self._done_bytes = 0
         # Lines that were accepted, but whose write failed.
         self.failed_lines = 0

@@ -183,7 +183,8 @@ def never_blocking() -> Iterator[None]:
     finally:
         _Handler.writer = None
         if not writer.close():
-            # A last error message must not keep the process from exiting.
+            # stderr is blocked. Discard further output, so that a last message cannot delay the
+            # exit.
             os.dup2(os.open(os.devnull, os.O_WRONLY), _STDERR)
 
 

@@ -25,7 +25,7 @@ Item = TypeVar("Item")
 MAX_WAITING: Final = 50_000
 # How long run() waits for a callback in progress when it is interrupted.
 INTERRUPTED_S: Final = 10.0
-# Longer timeouts can overflow.
+# The longest single wait, because very large timeouts overflow.
 _MAX_WAIT_S: Final = 3600.0
 
 

@@ -64,7 +64,7 @@ class RpcConversation(Conversation[Calls, Events]):
             async for batch in call:
                 await self._deliver(batch)
         except grpc.aio.AioRpcError as error:
-            # A failed write can replace the real status, such as a standby's redirect.
+            # After a failed write, wait for the peer's real status, such as a standby's redirect.
             status = await peer_status.wait() if error.details() == rpc.WRITE_FAILED else error
             if self._closed:
                 return self._abort_error

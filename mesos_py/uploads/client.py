@@ -145,7 +145,7 @@ class Upload:
         )
 
     def _replicate(self, archive: IO[bytes], report: Progress) -> None:
-        """Send the archive to the standbys, and warn of each event that would lose it."""
+        """Copy the archive to the standbys, and warn if a restart or failover would lose it."""
         probe = PutUploadRequest(user=self._user, durable=True)
         leader = self._client.put_upload(probe)
         risk = "warning: tasks cannot fetch the upload"
@@ -189,7 +189,7 @@ class Upload:
             length = 2 * length if time.monotonic() - answered_s < _QUICK_S else length // 4
             length = min(max(length, _MIN_CHUNK_BYTES), MAX_CHUNK_BYTES)
             answered_s = time.monotonic()
-            # A reused message would keep every earlier chunk in its arena.
+            # Build a new message, because protobuf would keep every earlier chunk in memory.
             request = self._request()
             request.offset, request.data = offset, os.pread(archive.fileno(), length, offset)
 
@@ -232,7 +232,7 @@ class PackedUpload(Upload):
     def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:
         self._client.election_timeout_s = 0.0
         self._digest, self.size = self._archive.digest, self._archive.size
-        # The thread that renews the lease may outlive the caller's file.
+        # Duplicate the descriptor, because the lease renewal thread may outlive the caller's file.
         return stack.enter_context(os.fdopen(os.dup(self._archive.file.fileno()), "rb"))
 
 

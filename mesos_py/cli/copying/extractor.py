@@ -89,7 +89,7 @@ class Extractor:
                     return
                 os.fchmod(fd, record.mode & _PERMISSIONS)
                 if exists:
-                    # Otherwise a power loss could destroy both versions.
+                    # Sync before replacing a file, or a power loss could destroy both versions.
                     os.fsync(fd)
             os.replace(temporary, record.name, src_dir_fd=parent, dst_dir_fd=parent)
 
@@ -115,7 +115,7 @@ class Extractor:
                     raise malformed(f"{shown(name)} is not a file name")
                 self._entry(child, fd, f"{path}/{name}", depth + 1)
         finally:
-            # Also after an interruption, because a second copy keeps the modes that it finds.
+            # Set the mode even after an interruption, because a later copy keeps existing modes.
             try:
                 if mode is None or unlock:
                     os.fchmod(fd, wanted)
@@ -124,7 +124,7 @@ class Extractor:
 
 
 def _stays_inside(target: bytes, depth: int) -> bool:
-    """Return whether a link at this depth points into the copy, whatever its other links are."""
+    """Return whether a symlink at this depth stays inside the copy, even through other symlinks."""
     parts = [part for part in target.split(b"/") if part not in (b"", b".")]
     # After a name, which may be a link itself, '..' could lead anywhere.
     names = list(dropwhile(lambda part: part == b"..", parts))

@@ -76,11 +76,12 @@ def set_directory(
     elif directory is not None or options.get("uploads"):
         inside = as_path("--chdir", "." if directory is None else directory)
         path = str(_SANDBOX_IN_IMAGE / inside)
-        # This also works on runc, and for an image without a shell.
+        # Unlike a `cd` wrapper, this parameter needs no shell in the image. It also works on runc.
         container.docker.parameters.add(key="workdir", value=path)
     elif options.get("registry_config") and not options.get("containerizer"):
         from mesos_py.model.images import DEFAULT_WORKDIR
 
-        # Credentials change the container's type, whose default directory is the sandbox.
+        # Registry credentials select runc, which defaults to the sandbox. Keep Docker's default of
+        # "/".
         if all(each.name != DEFAULT_WORKDIR for each in to_run.environment.variables):
             to_run.environment.variables.add(name=DEFAULT_WORKDIR, value="/")

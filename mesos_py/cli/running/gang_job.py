@@ -35,7 +35,7 @@ class _Attempt:
     # Whether a retry is ruled out, whatever the other members report.
     final: bool = False
     preempted: bool = False
-    # Whether its members run different image digests, so that their results do not count.
+    # Whether the members run different image digests, so that their results do not count.
     is_mixed: bool = False
     suspects: set[str] = field(default_factory=set)
 
@@ -90,7 +90,7 @@ class GangJob(Job):
         return tasks
 
     def _add_leader_port(self, task: TaskInfo, capacity: OfferCapacity) -> None:
-        # A new port keeps out the old members that still run on an unreachable agent.
+        # Use the least recently used port, so that old members on unreachable agents cannot join.
         spans = usable(capacity.remaining).ranges["ports"]
         free = (port for low, high in spans for port in range(low, high + 1))
         port = self._attempt.leader_port = min(free, key=lambda p: self._used_ports.get(p, -1))
@@ -133,7 +133,7 @@ class GangJob(Job):
         if not outcome.ended:
             return outcome
         attempt, was_stopping = self._attempt, self._attempt.stopping
-        # The master preempts all members at once, and only the first of those updates is news.
+        # The master preempts all members at once, so report only the first preemption.
         first_preempted = is_preempted(status) and not attempt.preempted
         attempt.preempted |= first_preempted
         self._record_exit(outcome.instance, status)

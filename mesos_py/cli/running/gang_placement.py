@@ -26,7 +26,7 @@ class GangPlacement(SharedPlacement):
 
     def decide(self, view: CellView) -> Transaction | None:
         """Place the gang if it is queued. Raises InvalidValue beyond the master's limits."""
-        # An agent that refused some members must keep its ports, in case the leader moves there.
+        # Refusals limit only scalars. Keep each agent's ports available for the gang's leader.
         allowed = self._backoff.refusals.allowed
         for agent_id in allowed.keys() & view.agents.keys():
             ports = view.agents[agent_id].total.ranges

@@ -73,7 +73,8 @@ class Together:
 class Stopping:
     """How instances are stopped. An empty `signal` is the image's STOPSIGNAL, or else SIGTERM.
 
-    Without `grace_s`, the default applies, but an offer for short tasks need not have room for it.
+    If `grace_s` is None, the default grace period applies, but is cut short if it would exceed an
+    offer's `max_task_duration`.
     """
 
     signal: str = ""
@@ -87,8 +88,9 @@ class Spec:
 
     `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
     this run. `retry_delay_s` doubles with each retry. `time_limit_s` applies to each attempt.
-    `is_gang` is true for every kind of gang, and `together` is set only for one that fails as one.
-    Without `stopping`, the agent's defaults apply, and the time limit has no grace period.
+    `is_gang` is true for every kind of gang, and `together` is set only for a gang whose members
+    fail together. Without `stopping`, the agent's defaults apply, and the time limit has no grace
+    period.
     """
 
     name: str
@@ -167,7 +169,7 @@ class Instance:
     # What the current attempt is waiting for on its agent.
     wait_reason: str = ""
     ports: Sequence[int] = ()
-    # That of the current attempt's agent, as of the launch.
+    # The maintenance that was announced for the current attempt's agent at launch.
     maintenance: Maintenance = NO_MAINTENANCE
 
 
@@ -233,7 +235,7 @@ class Job:
         self._queue = ReadyQueue(self.instances)
         self._avoidance = Avoidance()
         self._failed_hosts: dict[str, str] = {}
-        # As of the latest `review`.
+        # The arguments of the latest call to `review`.
         self._suitable: Collection[str] | None = ()
         self._now_s = 0.0
         self._gang = False
@@ -371,8 +373,9 @@ class Job:
         self._queue.regroup(self._avoided)
 
     def _avoided(self, instance: Instance) -> frozenset[str]:
-        # Until an instance has ended, the others may be servers or wait for this one. Only the last
-        # retry is worth the risk of waiting for them forever.
+        # Until some instance has ended, the running instances may be servers, or may be waiting for
+        # this instance. Their agents may never become free, so only the last retry waits for them
+        # indefinitely.
         last = instance.attempt == self.spec.retries
         patient = not self._gang and (last or self._counts[Stage.ENDED])
         occupied = self._occupied if patient else ()
@@ -421,7 +424,10 @@ class Job:
             left = [each for each in left if self._assign_one(each, reserved, stay)]
 
     def _assign_one(self, capacity: OfferCapacity, reserved: bool, stay: int) -> bool:
-        """Assign an instance to an offer, unless none fits or only `stay` are still queued."""
+        """Assign one queued instance to an offer, and return whether that was possible.
+
+        At least `stay` instances are left in the queue.
+        """
         group = self._queue.group_for(capacity.agent_id) if len(self._queue) > stay else None
         if group is None or not capacity.fits(self.spec, reserved):
             return False
@@ -491,7 +497,7 @@ class Job:
 
     def _unit(self) -> UnitLabels:
         spec = self.spec
-        # Without the name, the master would pause single members, on which the others then wait.
+        # Label the gang, or the master could pause single members and stall the others.
         gang = spec.ids if spec.is_gang and spec.pausable else ""
         return UnitLabels(spec.name, gang, priority=spec.priority, pausable=spec.pausable)
 
@@ -594,7 +600,7 @@ class Job:
 
     def _prepare_retry(self, instance: Instance, status: TaskStatus) -> Retry | None:
         retry = self._policy.after(status, instance.attempt, ran=instance.ran)
-        # A new task must not get what was typed for the old one.
+        # Do not retry an interactive session, or the new task would get the old task's keystrokes.
         if retry is None or self.given_up is not None or (self.spec.is_session and instance.ran):
             return None
         if retry.failures > instance.attempt:

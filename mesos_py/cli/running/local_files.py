@@ -26,7 +26,7 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
     if exclude and not paths:
         raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
     words = _words(options)
-    # These can provide a file of the same name.
+    # Upload nothing implicitly if a URI or the image may provide the program.
     if not words or options.get("uris") or (options.get("image") and not paths):
         return LocalFiles(paths, exclude)
     program = words[0]
@@ -59,7 +59,7 @@ def _program_hint(program: str) -> str:
 
 
 def _is_file(word: str) -> bool:
-    # Unlike Path.is_file, this accepts any text.
+    # Unlike Path.is_file, os.path.isfile does not raise for text that is too long for a path.
     return os.path.isfile(word)  # noqa: PTH113
 
 

@@ -9,7 +9,7 @@ import click
 
 from mesos_py.cli.running.gang_options import gang_flag
 
-# Somebody is waiting for the answers of a command with one of these options.
+# These options indicate an interactive command or a server, which should not be paused.
 _RESPONSIVE_OPTIONS: Final = ("interactive", "tty", "ports", "health_cmd")
 
 pause_option: Final = click.option(

@@ -34,7 +34,7 @@ class ReadyQueue(Generic[T]):
         self._count += 1
 
     def group_for(self, agent_id: str) -> frozenset[str] | None:
-        """Return a group that may use the agent, or None. Those with less choice go first."""
+        """Return a group that may use the agent, or None. Groups that avoid agents go first."""
         allowed = (avoided for avoided in self._avoiding if agent_id not in avoided)
         return next(allowed, NO_AGENTS if self._anywhere else None)
 

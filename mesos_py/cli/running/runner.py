@@ -55,7 +55,7 @@ GATHER_WAITS_S: Final = 0.5
 # How long to wait for killed tasks after an interrupt, beyond their grace period. The teardown
 # kills any that remain.
 KILL_WAIT_S: Final = 60.0
-# The same after --timeout. It is less than the grace period of the `Deadline`.
+# How long to wait for killed tasks after --timeout. Must be below the `Deadline`'s grace period.
 TIMED_OUT_WAIT_S: Final = 4.0
 # How long to wait for in-flight output after a task's agent is lost.
 LOST_OUTPUT_S: Final = 3.0
@@ -264,7 +264,7 @@ class Runner:
             return
         self._review_timer = loop.call_later(REVIEW_S, self._review)
         if shared is None:
-            # Offers do not show busy agents.
+            # Watch the cell state, because offers do not show busy agents.
             self._client.watch_cell(required=False)
         if (view := self._client.cell()) is not None:
             sizes = agent_sizes(view)
@@ -290,7 +290,11 @@ class Runner:
         self._update_demand()
 
     def _is_last_resort(self, offer: Offer) -> bool:
-        """Return whether maintenance might end a task on an offer. A time limit settles that."""
+        """Return whether maintenance might interrupt a task that is launched on this offer.
+
+        A task with a time limit is safe, because it is never launched where it would overlap
+        maintenance.
+        """
         job = self._job
         return job.spec.time_limit_s is None and maintenance_in(offer).is_pending(job.wall_s())
 
@@ -438,7 +442,7 @@ class Runner:
         text = f"{title}: {outcome.text}{where}"
         when = f" in {outcome.delay_s:g} s" if outcome.delay_s else ""
         several = len(self._job.instances) > 1
-        # A task that never ran or was lost cannot explain itself, so --quiet keeps the reason.
+        # A task that never ran or was lost prints no error itself, so report it even with --quiet.
         is_silent = not outcome.own_code and instance.code == Exit.NOT_RUN
         report = self._warn if is_silent or not outcome.ran else self._info
         if outcome.kill:
@@ -518,7 +522,7 @@ class Runner:
             self._fail(f"{self._deadline.message}; {waits}", Exit.TIMED_OUT)
         else:
             self._abort(Exit.TIMED_OUT, self._deadline.message)
-        # Without a master, the tasks have not been told to stop.
+        # Skip the grace period while disconnected, because the kills have not been sent.
         grace_s = self._job.spec.grace_s if self._job.live and self._client.connected else 0.0
         self._deadline.extend(grace_s)
         await asyncio.sleep(grace_s + TIMED_OUT_WAIT_S)

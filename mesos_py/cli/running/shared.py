@@ -114,7 +114,7 @@ class SharedPlacement:
         self._view = view = self._without_maintenance(view)
         refusals, member = self._backoff.refusals, job.spec.each if options.gang else EMPTY
         if options.preempt:
-            # Precedence does not depend on what the master has booked.
+            # A job that preempts by precedence ignores the master's bookings.
             transaction = refusals.place(view, self._place)
         else:
             transaction = refusals.place_need(view, job.spec.name, self._place, member)
@@ -123,7 +123,7 @@ class SharedPlacement:
         return transaction
 
     def _without_maintenance(self, view: CellView) -> CellView:
-        """Return a view in which the agents are inactive that the time limit cannot use."""
+        """Return a view in which agents with maintenance within the time limit are inactive."""
         notes, wall_s = self._job.maintenance, self._job.wall_s()
         notes.forget()
         excluded = {
@@ -153,7 +153,7 @@ class SharedPlacement:
         return None
 
     def _groups(self, view: CellView, topology: Topology) -> Iterator[list[CellAgent]]:
-        """Yield the agents of each value on which to try the gang, in order of preference."""
+        """Yield groups of agents that share a value of the attribute, best group first."""
         empty, members = self._transaction(view, gang=True), self._job.queued
         agents = list(empty.agents())
         if self._is_pinned:
@@ -201,7 +201,7 @@ class SharedPlacement:
         return self._job.spec.slots_in(resources)
 
     def _tier(self, view: CellView, agent: CellAgent) -> tuple[int, ...]:
-        """Return a key that sorts last the agents that should get only what fits nowhere else."""
+        """Return a sort key that puts agents with maintenance or only a GPU surplus last."""
         is_due = maintenance_of(agent.unavailability).is_pending(self._job.wall_s())
         return is_due, view.is_surplus(agent)
 
@@ -243,7 +243,7 @@ class SharedPlacement:
             raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
 
     def _add_gang_variables(self, transaction: Transaction) -> None:
-        # A plain gang gets no extra port or file, which would change where it can run.
+        # Without --together, add no leader port or peers file, which would restrict placement.
         job = self._job
         port = next(iter(job.instances[0].ports), None)
         layout = GangLayout(job.members(), job.spec.each, leader_port=port)
@@ -358,6 +358,6 @@ class SharedPlacement:
 
 
 def _first_with_room(order: list[str], slots: dict[str, int], instances: int) -> list[str]:
-    """Return the shortest start of a list of agents that has room for the instances, or all."""
+    """Return the shortest prefix of `order` that fits the instances, or else the whole list."""
     totals = accumulate(slots[each] for each in order)
     return order[: next((n for n, room in enumerate(totals, 1) if room >= instances), len(order))]

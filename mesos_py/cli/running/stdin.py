@@ -97,7 +97,7 @@ class StdinForwarder:
         # The first call has no data. It exposes an old agent, which gives tasks an empty stdin.
         most = min(MAX_CHUNK_BYTES, _IN_FLIGHT_BYTES // len(self._job.instances))
         while (response := await self._send(request)) is not None and not response.closed:
-            # Whatever a slow task leaves would have to be sent again.
+            # Size the chunk by what the task last accepted, because the rest must be sent again.
             limit = min(most, max(_MIN_CHUNK_BYTES, 2 * (response.received - request.offset)))
             request.offset, data = response.received, None
             while data is None and not self._was_resized(request):

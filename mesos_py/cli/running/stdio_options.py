@@ -16,7 +16,7 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 
-# Each instance has a call of its own.
+# Limits stdin forwarding, because each instance needs its own calls to the master.
 MAX_STDIN_INSTANCES: Final = 1000
 DEFAULT_SHELL: Final = ("command -v bash >/dev/null && exec bash; exec sh",)
 

@@ -1,4 +1,4 @@
-"""Keep the gang of `mesos-py run --same` on one value of an attribute. This module does no I/O."""
+"""Place the gang of `mesos-py run --same` on agents that share an attribute value. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.scheduler.placement import most_in_one_group, tightest_groups
 
 
 class Topology(NamedTuple):
-    """An attribute for which a gang's agents must have one value, or only should."""
+    """An attribute whose value a gang's agents must share, or should share if `is_preferred`."""
 
     attribute: str
     is_preferred: bool = False
@@ -23,12 +23,12 @@ class Topology(NamedTuple):
     def groups(
         self, agents: Iterable[CellAgent], slots: Callable[[CellAgent], int], members: int
     ) -> list[list[CellAgent]]:
-        """Return the agents of each value that has room for the members, the tightest first."""
+        """Group agents by attribute value. Return the groups that fit the gang, tightest first."""
         rows = ((agent, self.value_of(agent), n) for agent in agents if (n := slots(agent)))
         return tightest_groups(rows, members)
 
     def room(self, agents: Iterable[CellAgent], slots: Callable[[CellAgent], int]) -> int:
-        """Return the most members that fit on agents with one value."""
+        """Return the most members that fit on agents that share one attribute value."""
         return most_in_one_group((agent, self.value_of(agent), slots(agent)) for agent in agents)
 
     def missing_from(self, agents: list[CellAgent]) -> str:

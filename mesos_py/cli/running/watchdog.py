@@ -29,12 +29,12 @@ class Watchdog:
             stderr=subprocess.DEVNULL,
             # The address can contain a password, which an argument would show to other users.
             env={**os.environ, "MESOS_PY_MASTER": master},
-            # Signals for the client's process group must not reach it.
+            # Signals for the client's process group must not reach the watchdog.
             start_new_session=True,
         )
 
     def close(self, *, teardown: bool = False) -> None:
-        """End the process, with `teardown` only after it has had time to remove the framework."""
+        """Kill the watchdog. If `teardown` is true, first let it remove the framework."""
         with self._process as process:
             if teardown:
                 with contextlib.suppress(subprocess.TimeoutExpired):

@@ -121,7 +121,7 @@ class ZooKeeperDetector(Detector):
         return {} if self._session is None else self._session.tls_failures
 
     def _rejections(self) -> int:
-        # A server that only closed the connection may be back in a moment.
+        # A closed connection is not a rejection, because the server may be back in a moment.
         return sum(not each.endswith(CLOSED) for each in self._tls_failures().values())
 
     async def _leader_unless_rejected(self) -> Address | None:

@@ -15,7 +15,7 @@ from typing import Final
 # A batch is about this much work, and at most this many calls.
 BATCH_S: Final = 0.01
 MAX_BATCH: Final = 128
-# A call that takes its machine down must not go on to every other machine.
+# Limits the reruns after lost workers, so that one call cannot crash every machine in turn.
 MAX_LOSSES: Final = 3
 # How long a closed connection waits for the status update that explains it.
 STATUS_WAIT_S: Final = 5.0
@@ -115,7 +115,8 @@ class Dispatcher:
             return False
         if len(self._durations_s) > _MAX_FUNCTIONS:
             self._durations_s.clear()
-        # The estimate rises at once but only halves, so batches at most double.
+        # The estimated duration rises at once, but falls by at most half per call, so that the
+        # batch size at most doubles.
         before_s = self._durations_s.get(call.function, 4 * BATCH_S)
         self._durations_s[call.function] = max(min(took_s, 4 * BATCH_S), before_s / 2)
         return True

@@ -27,16 +27,17 @@ _LONG_FAILOVER_S: Final = 86400.0
 LONG_CALL_S: Final = 300.0
 # After a suspension, the client may take this long to learn that its framework is gone.
 _RECONNECT_S: Final = 120.0
-# Longer than a launch on free resources takes.
+# Calls count as blocked after waiting this long, which exceeds a launch on free resources.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
     # The headroom lets replacements start while lost workers still count.
     max_size=10 * MAX_WORKERS,
-    # A start includes pulling the image and running the initializer.
+    # The start timeout is long, because it covers pulling the image and running the initializer.
     start_s=3600.0,
     backoff_first_s=0.25,
     backoff_cap_s=30.0,
-    # Once a worker is ready, a call is a likelier cause of its end than the agent.
+    # If a ready worker dies, do not count a failed start. A call is a likelier cause than the
+    # agent.
     settled_s=0.0,
 )
 
@@ -101,7 +102,7 @@ class CallPool(ExecutorPool):
             self._overdue = False
             return
         self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
-        # Start at the first sight of an obstacle, because the client may have been suspended.
+        # Time the obstacle from when it was first seen, because the client may have been suspended.
         self._obstacle_since_s = min(self._obstacle_since_s, now_s) if self.obstacle() else math.inf
 
     @property

@@ -11,9 +11,9 @@ from typing import Final
 
 from mesos_py import Need
 
-# Below the master's revocation patience, so that outdated needs cause no revocation.
+# Shorter than the master's wait before it revokes, so that outdated needs cause no revocation.
 DECLARE_EVERY_S: Final = 0.5
-# For changes that are small beside the backlog, and so do not affect what the master does.
+# The interval for changes that are too small, relative to the backlog, to affect the master.
 REFRESH_EVERY_S: Final = 10.0
 _SMALL_FRACTION: Final = 0.25
 # The names of the needs that make up the backlog start with this.

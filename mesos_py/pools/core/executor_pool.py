@@ -128,13 +128,14 @@ class ExecutorPool:
             self._pool.offered(offer.agent_id.value)
 
     def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
-        """Ask for an executor on none of these agents, for a retry. An empty set withdraws that."""
+        """Request an executor outside `agent_ids` for a retry. An empty set cancels the request."""
         self._unwanted = agent_ids
 
     def set_suitable(self, agent_ids: Collection[str] | None) -> None:
         """Set the agents that would fit an executor if they were idle, or None if unknown."""
         self._suitable = agent_ids
-        # Once an executor has registered, failed starts are unlimited and not worth a long wait.
+        # Once an executor has registered, failed starts are retried without limit, so a start need
+        # not wait long for a better agent.
         self._pool.suitable = None if self._joined else agent_ids
 
     @property
@@ -244,7 +245,7 @@ class ExecutorPool:
         if not (missing := pool.missing(needed, now_s)):
             active = [member for member in pool if member.phase <= Phase.SERVING]
             return held_needs(self.PLURAL, active[: pool.wanted(needed)], preemptible=True)
-        # The master would count unlisted executors that are stopping towards the missing ones.
+        # Declare stopping executors too, or the master would count them as meeting the new need.
         name, avoid = f"{WAITING} {self.PLURAL}", pool.avoided(now_s) | self._unwanted
         more = Need(name, self.shape.resources, missing, avoid=avoid, preemptible=True)
         return [*held_needs(self.PLURAL, pool, preemptible=True), more]
@@ -301,7 +302,7 @@ class ExecutorPool:
         return take_any(available, self.shape.resources)
 
     def _retry_target(self) -> int:
-        """Return the size at which the pool has an executor for `request_elsewhere`, or 0."""
+        """Return the pool size needed for `request_elsewhere`, or 0 if no request can be met."""
         if not self._unwanted or self._unwanted.issuperset(self._suitable or ()):
             return 0
         return 1 + sum(

@@ -106,7 +106,7 @@ class Pool:
         self._agent_backoffs: dict[str, Backoff] = {}
         self.suitable: Collection[str] | None = None
         self._avoidance = Avoidance()
-        # At most two agents, which is enough to know that there is a choice.
+        # Up to two agents that were offered, which is enough to know that there is an alternative.
         self._offered: set[str] = set()
         self._avoided_until_s: dict[str, float] = {}
         self._pool_backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)

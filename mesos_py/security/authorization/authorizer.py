@@ -89,7 +89,8 @@ class Authorizer:
     def is_administrator(self, principal: str) -> bool:
         """Return whether `principal` is allowed everything, or granted everything by name.
 
-        A grant by name counts although an earlier rule denies something, such as root, to everyone.
+        A principal that the rules name for every action is an administrator even if an earlier rule
+        denies something, such as running as root, to everyone.
         """
         return all(self.allows_all(principal, action) for action in ADMINISTRATIVE) or all(
             self._grants_by_name(principal, action) for action in ADMINISTRATIVE

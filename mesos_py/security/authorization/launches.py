@@ -95,7 +95,7 @@ def _privileged_settings(container: pb.ContainerInfo, user: str) -> Iterator[str
     if any(each.source.docker_volume.driver_options.parameter for each in container.volumes):
         yield "volumes.source.docker_volume.driver_options"
     for network in container.network_infos:
-        # Docker takes this for a mode, such as container:NAME.
+        # Docker treats a network name with a colon as a mode, such as container:NAME.
         if ":" in network.name:
             yield f"network_infos.name {shown(network.name)}"
     for limit in container.rlimit_info.rlimits:
@@ -112,7 +112,7 @@ def _is_harmless(option: str, value: str, user: str) -> bool:
         case "ipc" | "pid" | "userns" | "uts":
             return value in ("private", "none", "shareable")
         case "u" | "user":
-            # The master cannot resolve numeric IDs, which would get around run_tasks.
+            # Allow only the task's own user name. A numeric ID could bypass the run_tasks ACL.
             return value == user
         case "oom-score-adj":
             return value.isdecimal()

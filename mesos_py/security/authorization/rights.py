@@ -62,7 +62,7 @@ def is_named(acls: Mapping[str, Any], principal: str) -> bool:
 
 
 def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None = None) -> None:
-    """Take the principal out of the rules that allow it `unwanted`, or by default anything.
+    """Remove the rights in `unwanted` from a principal, or all its rights if `unwanted` is None.
 
     In `unwanted`, None selects the rules for ANY object. Denying rules and the rights of other
     principals do not change.

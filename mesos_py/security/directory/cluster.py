@@ -28,7 +28,7 @@ from mesos_py.security.joining.token import JoinToken
 from mesos_py.security.policy.directory import PolicyDirectory
 from mesos_py.security.tls import certificates
 
-# Only masters hold these certificates, and their expiry would stop the cluster.
+# ZooKeeper certificates last 100 years: only masters hold them, and expiry would stop the cluster.
 _ZOOKEEPER_LIFETIME: Final = datetime.timedelta(days=36500)
 
 

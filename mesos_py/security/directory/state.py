@@ -37,7 +37,7 @@ class State(NamedTuple):
 
     # The location of the masters, for new identities.
     master: str = ""
-    # The principals of which anything was revoked. A revoked token leaves no other trace.
+    # The principals that have had a credential revoked. A revoked token leaves no other trace.
     revoked: tuple[str, ...] = ()
     # The last stage of a rotation that was started, and whether it ran to its end.
     stage: Stage | None = None

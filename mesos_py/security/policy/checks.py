@@ -30,7 +30,7 @@ def lockout(author: str | None, why: str) -> InvalidValue:
 def is_of_replaced_directory(applied: Revocations, files: Revocations) -> bool:
     """Return whether a server's files come from a later `security init` than the policy.
 
-    A rotation is not such a case, because it keeps the list of the old authority.
+    A CA rotation does not count, because it keeps the revocation list of the old authority.
     """
     lists = (*applied.lists, *files.lists)
     return (
@@ -49,7 +49,8 @@ def require_current(new: Revocations, in_force: Revocations, trusted: Collection
         elif found.order < old.order:
             problem = "is older than the one in force"
         else:
-            # Other authorities drop expired entries. Ours lack some only if two copies diverged.
+            # Other CAs drop expired entries. The built-in CA never does, so a missing entry means
+            # that two copies of the directory have diverged.
             diverged = old.is_own and not old.entries <= found.entries
             problem = "lacks entries of the one in force" if diverged else ""
         if problem:

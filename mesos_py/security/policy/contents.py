@@ -18,7 +18,7 @@ from mesos_py.security.tokens import TokenEntry, parse_tokens
 from mesos_py.v1 import security_pb2 as sec
 
 MAX_BYTES: Final = 8 * 1024 * 1024
-# One registry record.
+# The compressed policy must fit in one registry record.
 MAX_PACKED_BYTES: Final = 448 * 1024
 _PEM_BODY: Final = re.compile(r"-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----")
 

@@ -23,7 +23,7 @@ from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.tls.revocation import parse_revocations
 from mesos_py.security.tokens import parse_tokens
 
-# No identity's name starts with a dot.
+# The leading dot avoids a collision with the directory of an identity.
 HISTORY_FILE: Final = ".policy-history.json"
 FORMAT: Final = 1
 _MAX_DIGESTS: Final = 30_000

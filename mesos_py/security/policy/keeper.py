@@ -44,12 +44,14 @@ class PolicyKeeper:
         self.revision = sec.Revision()
         self.text = PolicyText()
         self._lists = Revocations()
-        # By part: the digest of the local file when it last matched the revision or was superseded.
+        # For each policy file, its digest when it last matched the revision or was superseded by
+        # it.
         self._seen: dict[str, str] = {}
         self._failure = self._rejection = self._problem = ""
         self._status = sec.Status()
-        # Called when the files, the revision or the status may have changed. The leader returns
-        # true while it stores a revision, which is about to settle any edit.
+        # Called when the files, the revision or the status may have changed. On the leader, the
+        # callback returns true while a new revision is being stored, because that revision will
+        # resolve any local edits.
         self.on_change: Callable[[], object] = lambda: None
         if self.enabled:
             self._load()
@@ -75,7 +77,7 @@ class PolicyKeeper:
         self._changed()
 
     def edited(self) -> list[str]:
-        """Return the parts whose file has changed since, and differs from, the revision."""
+        """Return the policy files that were edited after the revision, and now differ from it."""
         if not self.revision.version:
             return []
         files = self.guard.files.text.digests

@@ -209,7 +209,7 @@ def _general_name(host: str) -> x509.GeneralName:
 
 @contextlib.contextmanager
 def lenient_parsing() -> Iterator[None]:
-    """Hide the warnings about serial numbers that several public authorities cause."""
+    """Suppress warnings about the invalid serial numbers of several public CA certificates."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", ".*serial number")
         yield

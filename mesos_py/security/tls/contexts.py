@@ -97,7 +97,8 @@ class Tls:
         context.set_alpn_protocols([protocol])
         # Connections are long-lived, so session tickets would only cost handshake time.
         context.num_tickets = 0
-        # A TLS 1.2 ticket would also lose the client's intermediate certificates.
+        # Disable TLS 1.2 tickets too. A resumed session loses the client's intermediate
+        # certificates.
         context.options |= ssl.OP_NO_TICKET
         return context
 

@@ -87,7 +87,7 @@ def _fetch_explanations(
     ]
     if waiting:
         return waiting
-    # A request about a job would start the job scheduler on a cluster that has no jobs.
+    # Try task IDs first, because a job lookup starts the job scheduler even if there are no jobs.
     is_task_id = any(each.task_id.value == subject for each in client.tasks(task_id=subject))
     if not is_task_id and (held := _explain_job(client, subject)):
         return held
@@ -111,7 +111,7 @@ def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Fra
     from mesos_py.model.job_requests import content_of, make_request
     from mesos_py.v1.operator_pb2 import Response
 
-    # A colon would select another route.
+    # Job names have no colon, and the jobs API would read "NAME:x" as an action.
     if ":" in name:
         return []
     try:

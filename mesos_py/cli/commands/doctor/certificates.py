@@ -23,7 +23,11 @@ _RENEW_CLIENT: Final = "Renew the certificate or CA in the directory that ?ident
 
 
 def expiry(expires_s: float, now_s: float, fix: str, authority: str = "") -> Verdict:
-    """Judge a chain. `fix` applies unless the CA `authority` is the first to expire."""
+    """Check how soon a certificate chain expires.
+
+    `fix` is the advice to show. If `authority` names a CA that expires first, the advice is to
+    renew that CA instead.
+    """
     days = (expires_s - now_s) / 86400
     message = f"expires in {days:.1f} days" if days > 0 else "has expired"
     if authority:

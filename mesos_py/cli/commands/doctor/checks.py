@@ -329,7 +329,7 @@ def _isolation(metrics: Values) -> Verdict:
 
 
 def _image_support(host: Host) -> Iterator[Verdict]:
-    # Only warnings, because images are optional.
+    # Missing image support is only a warning, because images are optional.
     if missing := host.missing_image_tools:
         fix = f"To use --image-providers, run `apt-get install {' '.join(missing.values())}`."
         yield Verdict(WARNING, f"not installed: {', '.join(missing)}", fix)

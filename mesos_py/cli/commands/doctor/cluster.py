@@ -71,7 +71,7 @@ class Survey:
             if leader is None:
                 return found
             if any(each.leading and each.probe.metrics is DENIED for each in found.masters):
-                # Agents enforce the same policy, and each would audit a denial.
+                # Skip the agents' metrics. Each agent would also deny access, and audit that.
                 self._prober.may_read_metrics = False
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
@@ -87,7 +87,7 @@ class Survey:
             return ()
 
     def _find_http_port(self, master: Master, others: Sequence[Master]) -> Master:
-        """Inspect a standby again if only another master can tell its HTTP port."""
+        """Inspect a standby again if its HTTP port was unknown and another master reports it."""
         if master.probe.metrics is _NO_PORT:
             for candidate in (each for other in others for each in other.probe.candidates):
                 if candidate.address == master.address:

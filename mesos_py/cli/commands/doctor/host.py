@@ -26,7 +26,7 @@ _IMAGE_TOOLS: Final = {
 
 def inspect_host(work_dir: Path) -> Host:
     """Inspect this machine, on which `work_dir` need not exist yet."""
-    # An agent keeps the soft limit that it inherits.
+    # Check the soft limit, because an agent does not raise the limit that it inherits.
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     path = work_dir.absolute()
     return Host(
@@ -72,7 +72,7 @@ def _has_overlayfs() -> bool:
     with contextlib.suppress(OSError):
         if "overlay" in Path("/proc/filesystems").read_text().split():
             return True
-        # The first mount loads the module.
+        # An installed module is enough, because the first mount loads it.
         return "/overlay.ko" in Path("/lib/modules", os.uname().release, "modules.dep").read_text()
     return False
 

@@ -107,7 +107,7 @@ class Prober:
                 if response.status != 200:
                     return Unknown(f"/metrics: status {response.status}", "See the daemon's log.")
                 lines = response.read(_MAX_BYTES).decode().split("\n")[:-1]
-            # The parser is slow, and most lines describe containers or frameworks.
+            # Filter before parsing, which is slow. Most lines describe containers or frameworks.
             wanted = (
                 line for line in lines if line.startswith(_LABELLED if "{" in line else prefix)
             )

@@ -208,7 +208,8 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
 
 def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
-        # Creates the directory for all users, and fails if another local cluster is using it.
+        # DirectoryLock creates the directory, which all users must be able to enter, and fails if
+        # another local cluster is using it.
         umask = os.umask(0o022)
         DirectoryLock(plan.work_dir)
         os.umask(umask)

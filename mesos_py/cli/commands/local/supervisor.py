@@ -110,7 +110,7 @@ class Keeper:
             process = subprocess.Popen(argv, env=env, preexec_fn=before_exec)  # noqa: PLW1509 (no threads here)
         else:
             with log.open("ab") as out:
-                # Tasks of other users can enter the directory, and the log names everyone's tasks.
+                # Keep the log private: it names everyone's tasks, and other users can reach it.
                 os.fchmod(out.fileno(), 0o600)
                 process = subprocess.Popen(
                     argv,

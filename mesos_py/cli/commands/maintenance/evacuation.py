@@ -72,7 +72,7 @@ class Services:
 
     def _describe(self, agents: Sequence[Response.GetAgents.Agent]) -> str:
         counts = {each.agent_info.id.value: each.service_instances for each in agents}
-        # Listing all tasks is expensive in a large cluster.
+        # Read the names only when the counts change, because listing all tasks is expensive.
         if counts != self._counts:
             self._names, self._counts = self._read_names(counts), counts
         total = sum(counts.values())

@@ -149,7 +149,8 @@ def start(
         try:
             _empty_agents(client, named, within_s, deadline_s)
         except Forbidden as error:
-            # Earlier releases asked only for the right to start maintenance.
+            # Without --deadline, only warn, because earlier releases did not need the right to
+            # drain.
             if deadline_s is not None:
                 raise
             text = f"mesos-py: warning: not waiting for tasks to end: {error.message}"

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from mesos_py.v1.security_pb2 import Summary
 
 _POLL_S: Final = 0.2
-# A revoked agent never reconnects.
+# How long to wait for disconnected agents. The wait is short, as a revoked agent never returns.
 _RECONNECT_S: Final = 10.0
 _MAX_LISTED: Final = 20
 _wait_option: Final = click.option(

@@ -61,7 +61,7 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
         raise NotFound("principal", name, reason)
     for each in authority.revoke(name, only):
         click.echo(f"Revoked {each.kind} {each.id} of {name}.")
-    # Only a warning, because a stolen credential must be revocable, even with damaged ACLs.
+    # Only warn of a lockout, because a stolen credential must be revocable, even with damaged ACLs.
     with contextlib.suppress(InvalidValue):
         if authority.authorizer().is_administrator(name):
             reports.warn_of_lockout(authority)
@@ -83,7 +83,8 @@ def _revoke_agent(authority: Authority, host: str, *, force: bool) -> None:
 
     cluster = ClusterDirectory(authority.directory)
     if not force:
-        # The directory has no record of joined agents, so a mistyped name would appear to work.
+        # Check the name with the master, because the directory has no record of joined agents.
+        # Otherwise revoking a mistyped name would appear to work.
         with connect(authority.directory, None) as client:
             if all(each.agent_info.hostname != host for each in client.agents()):
                 raise NotFound(
@@ -105,7 +106,8 @@ def _withdraw_roles(authority: Authority, name: str) -> None:
             acls = authority.acls()
             rules = {str(action): acls.get(action, [])}
             rights.remove_rights(rules, name)
-            # A master refuses a policy without an administrator, and the revocation with it.
+            # Keep the last administrator's rights, or the master would refuse the whole policy,
+            # including the revocation.
             locks_out = (
                 rights.authorizer_of(acls).is_administrator(name)
                 and not rights.authorizer_of(acls | rules).has_administrator()

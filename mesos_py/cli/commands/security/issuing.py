@@ -150,7 +150,8 @@ def issue(
         authority.check_lifetime(lifetime)
     with authority.ca.locked():
         had_rules = rights.is_named(authority.acls(), name)
-        # Before issuing, so that a crash cannot leave a new credential with the old rights.
+        # Remove a revoked principal's rights first, so that a crash cannot leave a new credential
+        # with the old rights.
         if dropped := had_rules and authority.is_revoked(name):
             with authority.editing_acls() as acls:
                 rights.remove_rights(acls, name)
@@ -183,7 +184,8 @@ def issue(
 def _for_managed_cluster(name: str, asked: Selection, *, is_tenant: bool) -> Selection:
     """Give a new tenant of a cluster from `setup` its own role, and with the role its own share."""
     if name == members.MASTER:
-        # Every master's issuer can sign for this name, and would gain any rights that it is given.
+        # Every master can issue certificates for this name, and would gain any rights granted to
+        # it.
         raise InvalidValue("name", name, "is reserved; use `mesos-py setup token --master HOST`")
     if asked.users and not (asked.roles or asked.admin or is_tenant):
         return asked._replace(roles=[check_role("name", name)])
@@ -191,7 +193,11 @@ def _for_managed_cluster(name: str, asked: Selection, *, is_tenant: bool) -> Sel
 
 
 def _is_tenant(authority: Authority, name: str, *, adds_role: bool) -> bool:
-    """Return whether the principal keeps the half of a tenant's rights that is not being added."""
+    """Return whether the principal is already a tenant.
+
+    A tenant has a role and a Unix user. If a role is being added, check for the right to run tasks
+    as a user. Otherwise check for the right to a role.
+    """
     action = Action.RUN_TASKS if adds_role else Action.REGISTER_FRAMEWORKS
     is_named = rights.is_named({action: authority.acls().get(action, [])}, name)
     return is_named and not authority.is_revoked(name)

@@ -114,7 +114,7 @@ def _remove(acls: dict[str, Any], name: str, selection: Selection) -> list[str]:
     }
     before = dict(acls)
     is_admin = rights.authorizer_of(acls).is_administrator(name)
-    # Metrics and administrators share the rule for viewing all containers.
+    # Both --metrics and --admin grant view_containers. Keep that right if only one is removed.
     has_metrics = _removed(acls, name, {Action.GET_ENDPOINTS: [actions.METRICS]}) != acls
     if selection.admin and has_metrics and not selection.metrics:
         selected["--admin"] = {each: None for each in Action if each is not Action.VIEW_CONTAINERS}

@@ -71,7 +71,7 @@ class Selection(NamedTuple):
             roles = self.roles or (reservable and reservable.objects) or ["*"]
             unwanted = dict(grants.reservation_grants(name, roles))
             if self.roles:
-                # These also cover the principal's reservations in other roles.
+                # Keep these two rights, which also cover the principal's other roles.
                 del unwanted[Action.UNRESERVE_RESOURCES], unwanted[Action.DESTROY_VOLUMES]
             found["--reserve"] = unwanted
         for option, key, values in (

@@ -141,7 +141,8 @@ def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[byte
     masters = [parse_address(each, "renew-from") for each in agent.settings.get("renew-from", ())]
     ca = read(agent.directory / CA_FILE)
     if token is not None:
-        # Either the token or the agent's files can be the more recent ones.
+        # Use the masters and CAs of both the token and the agent's files, since either may be
+        # newer.
         masters += [Address(each, HTTP_PORT) for each in token.master_ids]
         ca = token.ca.encode() + (ca if _is_pem(ca) else b"")
     try:

@@ -165,7 +165,7 @@ class Daemon(Service):
 
     @contextlib.contextmanager
     def verifying(self) -> Iterator[None]:
-        """Take back --set if the daemon does not come up, so that a typo cannot leave it down."""
+        """Revert --set if the daemon fails to start, so that a typo cannot leave it down."""
         try:
             yield
         except Unavailable as error:

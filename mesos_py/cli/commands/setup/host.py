@@ -21,7 +21,7 @@ import click
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 
-# The effect of ProtectHome and PrivateTmp in the units.
+# The directories that ProtectHome and PrivateTmp hide from the services.
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 
 

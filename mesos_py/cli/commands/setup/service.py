@@ -53,7 +53,7 @@ class Service:
         self.name = f"mesos-py-{kind}"
         self.directory = host.etc / kind
         self.unit_file = host.root / f"etc/systemd/system/{self.name}.service"
-        # On disk, so that the next run still restarts the service if this run is interrupted.
+        # A file records a pending restart, so that the next run completes it after an interruption.
         self._restart_marker = host.runtime / f"{kind}.restart"
         self._needs_restart = self._restart_marker.exists()
         require_ours(host, self.unit_file)

@@ -64,7 +64,7 @@ def command(
 
     with contextlib.ExitStack() as stack:
         for number in ENDING:
-            # Unwind, so that the temporary file is removed.
+            # Turn the signal into SystemExit, so that the temporary file is removed.
             if signal.getsignal(number) is signal.SIG_DFL:
                 signal.signal(number, lambda got, _: sys.exit(of_signal(got)))
                 stack.callback(signal.signal, number, signal.SIG_DFL)

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from mesos_py.cli.running.runner import Settings
     from mesos_py.cli.running.shared import SharedOptions
 
-# The imported names in this list were released in this module.
+# Some of these names are re-exported, because earlier releases defined them in this module.
 __all__ = [
     "MAX_INSTANCES",
     "MAX_NAME",

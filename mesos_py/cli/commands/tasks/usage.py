@@ -76,7 +76,7 @@ def command(
             by: each.name,
             "tasks": each.tasks,
             **{name: round(getattr(each, name), 9) for name in _HOURS},
-            # In each row, so that a saved report still shows it.
+            # Repeat the flag in each row, so that a saved report shows whether data is missing.
             "complete": complete,
             # Older masters do not report losses or pauses.
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _LOSSES},
