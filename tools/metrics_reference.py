@@ -94,8 +94,9 @@ MapReduce tracker has `mesos_py_mapreduce_build_info`.
 
 ### Security
 
-The expiry exists only with TLS, and the log also warns during the last 30 days. See also
-[policy versions](../operations/policy.md#versions).
+A daemon exports its certificate's expiry time only if the daemon uses TLS. It also logs a warning
+during the certificate's last 30 days. See also
+[policy versions](security/policy.md#versions).
 
 {_table(_security_metrics())}
 
@@ -110,7 +111,8 @@ may view, unless its identity was issued with `--metrics`.
 
 ### ZooKeeper and the election
 
-Every master with `--zk` exports its own view. `own` is `true` for the exporting master.
+Every master with `--zk` exports its own view of ZooKeeper and the election. The label `own` is
+`true` in the series that describes the exporting master itself.
 [Monitoring](../operations/monitoring.md#zookeeper) lists the values of `state`.
 
 {_table(ensemble.HELP)}
@@ -121,39 +123,41 @@ Every master with `--zk` exports its own view. `own` is `true` for the exporting
 
 ### Leader
 
-Only the leader exports the remaining master metrics, which start from zero in each term.
+Only the leader exports the remaining master metrics, which restart from zero after each election.
 [Troubleshooting](../operations/troubleshooting.md#masters) explains the anomalies.
 
 {_table(catalog.LEADER)}
 
 ### Capacity and demand
 
-These cover scalar resources, reserved or not, with `mem` and `disk` in MB. Demand is what connected
-frameworks report: their unmet [needs](../concepts/revocation.md) or their pending work
-(`state_waiting`), whichever has more tasks. It omits a scheduler that reports neither.
-A role's demand excludes that of its child roles, so the sum over all roles is the cluster's.
+These metrics cover scalar resources, reserved or not, with `mem` and `disk` in MB.
+
+*Demand* is the waiting work that connected frameworks report. For each framework, the master counts
+the unmet [needs](scheduling-rules.md#needs) or the pending work
+(`state_waiting`), whichever has more tasks. A framework that reports neither has no demand.
+A role's demand excludes its child roles, so the sum over all roles is the cluster's demand.
 
 {_table(catalog.CAPACITY)}
 
 ### Agents and maintenance
 
 `agent_problem`, `agent_down` and `agent_devices_missing` have at most {MAX_SERIES:,} series each.
-The counts are complete.
+The metrics that count agents include every agent, even beyond that limit.
 
 {_table(catalog.AGENTS)}
 
 ### Frameworks, offers and tasks
 
 See [mandatory needs](scheduling-rules.md#mandatory-needs),
-[offer timeouts](../concepts/allocation.md#offer-timeouts) and
-[rate limits](../operations/access-control.md#rate-limits).
+[offer timeouts](scheduling/allocation.md#offer-timeouts) and
+[rate limits](security/access-control.md#rate-limits).
 
 {_table(catalog.FRAMEWORKS)}
 
 ### Revocation and transactions
 
-See the [steps of a revocation](../concepts/revocation.md#steps-of-a-revocation) and the
-[cell state](../concepts/shared-state.md).
+*Revocation* is the API's name for [preemption](../concepts/preemption.md). See also
+[transactions](scheduling/transactions.md).
 
 {_table(catalog.REVOCATION)}
 
@@ -166,7 +170,7 @@ Framework metrics cover the oldest {MAX_FRAMEWORKS:,} frameworks. The built-in a
 
 ### Jobs
 
-`name` is the job's name. A job's counters are stored with it, so they survive a failover. A stopped
+The label `name` is the job's name. A job's counters survive a master failover. A stopped
 job wants no instances, and has neither `job_update` nor `job_last_run_failed`. `recurring` is
 `true` if the job has `schedule` or `after`. See also
 [monitoring jobs](../operations/monitoring.md#jobs).
@@ -176,7 +180,7 @@ job wants no instances, and has neither `job_update` nor `job_last_run_failed`. 
 ## Agent
 
 The prefix is `mesos_py_agent_`. The `docker_` metrics exist only on agents that run Docker
-containers, and the `image` metrics only with an [image store](../operations/image-store.md). The
+containers, and the `image` metrics only with an [image store](cluster/image-store.md). The
 `http_` gauges and the fetcher cache's hits and misses count from the agent's start.
 
 {_table(agent_metrics())}

@@ -1,1 +1,1 @@
-"""Apache Spark in standalone mode, with workers that run as tasks. See docs/reference/engines/spark.md."""
+"""Apache Spark in standalone mode, with workers that run as tasks. See docs/guides/spark.md."""

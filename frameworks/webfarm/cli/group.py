@@ -39,7 +39,7 @@ def command() -> None:
     mesos-py webfarm down
 
     The site is served on port 8080 of this machine by default. To run several farms, give each its
-    own --state-dir and --port. See docs/reference/engines/webfarm.md for scaling and failure behaviour.
+    own --state-dir and --port. See docs/reference/engines/webfarm.md for scaling and failures.
     """
 
 

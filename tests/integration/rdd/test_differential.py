@@ -1,4 +1,4 @@
-"""Compare this engine with the recorded answers of PySpark 4.0 (see docs/reference/engines/rdd.md)."""
+"""Compare this engine with recorded answers of PySpark 4.0 (see docs/reference/engines/rdd.md)."""
 
 import json
 import subprocess

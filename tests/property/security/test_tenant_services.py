@@ -1,6 +1,6 @@
 """Job control, /v2, uploads and the history under failovers, restarts and policy changes.
 
-Before each request, `RightsOracle` and the rules in docs/reference/security/access-control.md predict its
+Before each request, `RightsOracle` and docs/reference/security/access-control.md predict its
 outcome. An allowed request must take effect. A denied one must change nothing, and for an object
 that the caller may not view, it must get the same reply as a request for an unknown one. The
 isolation checks of `tests.kit.tenants` also run after every step.
