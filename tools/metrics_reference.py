@@ -113,7 +113,7 @@ may view, unless its identity was issued with `--metrics`.
 
 Every master with `--zk` exports its own view of ZooKeeper and the election. The label `own` is
 `true` in the series that describes the exporting master itself.
-[Monitoring](../operations/monitoring.md#zookeeper) lists the values of `state`.
+[Monitoring](cluster/monitoring.md#zookeeper) lists the values of `state`.
 
 {_table(ensemble.HELP)}
 
@@ -124,7 +124,7 @@ Every master with `--zk` exports its own view of ZooKeeper and the election. The
 ### Leader
 
 Only the leader exports the remaining master metrics, which restart from zero after each election.
-[Troubleshooting](../operations/troubleshooting.md#masters) explains the anomalies.
+[Troubleshooting](cluster/troubleshooting.md#masters) explains the anomalies.
 
 {_table(catalog.LEADER)}
 
@@ -173,7 +173,7 @@ Framework metrics cover the oldest {MAX_FRAMEWORKS:,} frameworks. The built-in a
 The label `name` is the job's name. A job's counters survive a master failover. A stopped
 job wants no instances, and has neither `job_update` nor `job_last_run_failed`. `recurring` is
 `true` if the job has `schedule` or `after`. See also
-[monitoring jobs](../operations/monitoring.md#jobs).
+[monitoring jobs](cluster/monitoring.md#jobs).
 
 {_table(catalog.JOBS)}
 

@@ -207,8 +207,8 @@ class Table:
                 yield variable, rule, "false" if name.startswith("no-") else value
 
     def markdown(self) -> str:
-        """Render the rules as a Markdown table."""
-        rows = ["| Mesos | mesos-py | note |", "|---|---|---|"]
+        """Render the rules as a Markdown table, with one row for flags that are handled alike."""
+        names: dict[str, list[str]] = {}
         for each in sorted(self.flags, key=lambda each: each.name):
             if each.ours is not None:
                 treatment = f"`--{each.ours}`"
@@ -219,7 +219,9 @@ class Table:
             else:
                 treatment = "ignored"
             name = f"`{ENV_PREFIX}{each.name.upper()}`" if each.env_only else f"`--{each.name}`"
-            rows.append(f"| {name} | {treatment} | {each.note} |")
+            names.setdefault(f"{treatment} | {each.note}", []).append(name)
+        rows = ["| Mesos | mesos-py | note |", "|---|---|---|"]
+        rows += [f"| {', '.join(flags)} | {handling} |" for handling, flags in names.items()]
         return "\n".join(rows) + "\n"
 
     def _find(self, name: str) -> MesosFlag | None:
