@@ -77,14 +77,15 @@ def _apply_options(function: Any) -> Any:
 def command() -> None:
     """Check, apply and inspect resource plans.
 
+    \b
+    Examples:
+      mesos-py plan check plan.toml
+      mesos-py plan apply plan.toml --dry-run
+      mesos-py plan apply plan.toml -m "more for batch at night"
+      mesos-py plan tree
+
     A plan is a TOML file that says which roles own, lend, borrow and share the cluster, and when.
     It takes effect on a master that runs with --allocator plan. FILE can be - for stdin.
-
-    \b
-    mesos-py plan check plan.toml
-    mesos-py plan apply plan.toml --dry-run
-    mesos-py plan apply plan.toml -m "more for batch at night"
-    mesos-py plan tree
     """
 
 
@@ -240,7 +241,8 @@ def simulate(
     """Compute what each leaf consumer would get in one group.
 
     \b
-    mesos-py plan simulate plan.toml --capacity 144 --at 17:00 --want web=20,batch=max
+    Examples:
+      mesos-py plan simulate plan.toml --capacity 144 --at 17:00 --want web=20,batch=max
     """
     from master.allocator.plan.model import UNPLANNED
     from master.allocator.plan.tree import Tree
@@ -341,6 +343,11 @@ def diff(
 def apply(client: OperatorClient, /, *, file: str, **options: Any) -> None:
     """Check a plan against the cluster, store it as a new version and put it in force.
 
+    \b
+    Examples:
+      mesos-py plan apply plan.toml --dry-run
+      mesos-py plan apply plan.toml -m "more for web"
+
     A plan with errors, or a stale --if-version, changes nothing.
     """
     from master.plans import parser
@@ -374,7 +381,8 @@ def _apply(
     # Check first, because that reports every problem.
     review = client.check_plan(text, if_version=if_version, drop_roles=drop_roles, dry_run=dry_run)
     codes = [each.code for each in review.problems]
-    # A master that does not follow plans refuses to apply one, which matters more than its errors.
+    # If the master does not follow plans, try to apply even an invalid plan. The master's refusal
+    # is more useful than the plan's errors.
     if not dry_run and (NOT_FOLLOWED in codes or not any(code.startswith("E") for code in codes)):
         review = client.apply_plan(
             text, if_version=review.version, message=message, drop_roles=drop_roles

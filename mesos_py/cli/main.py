@@ -179,6 +179,12 @@ def _broken_command(name: str, error: InvalidValue) -> click.Command:
 def group(identity: str | None = None) -> None:
     """A resource manager for clusters of Linux machines.
 
+    \b
+    Examples:
+      mesos-py local --port 5060          # start a cluster on this machine
+      mesos-py run -n 3 hostname          # run a command three times
+      mesos-py job apply web.toml --wait  # deploy a service
+
     Clients find the master through --master or MESOS_PY_MASTER: host:port, a comma-separated list,
     or zk://host:port,.../path. The default is the identity's master, or 127.0.0.1:5060.
     """
@@ -206,7 +212,7 @@ def script() -> NoReturn:
     try:
         main()
     except SystemExit as ended:
-        # Only an ordinary exit waits for other threads.
+        # Use the fast exit only without other threads, because it does not wait for them.
         is_alone = sum(not each.daemon for each in threading.enumerate()) == 1
         if group.is_frequent and is_alone and isinstance(ended.code, int):
             process.exit_now(ended.code)

@@ -14,7 +14,7 @@ from mesos_py.errors import InvalidValue
 
 
 class _OptionsAroundName(click.Command):
-    """A command that also takes options between NAME and `--`, but leaves COMMAND its own."""
+    """A command that accepts options between NAME and `--`, and does not parse those of COMMAND."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.allow_interspersed_args = False
@@ -38,8 +38,9 @@ def command(
     """Run COMMAND in the container of an instance.
 
     \b
-    mesos-py job exec web --index 2 -- cat app.conf
-    mesos-py job exec db -it -- sh
+    Examples:
+      mesos-py job exec web --index 2 -- cat app.conf
+      mesos-py job exec db -it -- sh
 
     During an update, the command runs in the instance's ready task. Otherwise this works like
     `mesos-py exec`, and exits with the command's exit code.

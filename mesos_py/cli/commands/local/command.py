@@ -162,6 +162,11 @@ def command(
 ) -> int:
     """Run a master and agents on this machine's loopback address.
 
+    \b
+    Examples:
+      mesos-py local --agents 3 --port 5060    # until Ctrl-C
+      mesos-py local -- mesos-py run hostname  # for one command
+
     Prints `ready master=HOST:PORT` on stdout once all agents have registered, and the address of
     the web console on stderr, then runs until Ctrl-C or SIGTERM. Agent N has the host name
     127.50.0.N and the alias agent-N.
@@ -208,7 +213,8 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
 
 def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
-        # Creates the directory for all users, and fails if another local cluster is using it.
+        # DirectoryLock creates the directory, which all users must be able to enter, and fails if
+        # another local cluster is using it.
         umask = os.umask(0o022)
         DirectoryLock(plan.work_dir)
         os.umask(umask)

@@ -58,7 +58,8 @@ def command(
     """Create a key, get a certificate from the masters, and start the agent under systemd.
 
     \b
-    mesos-py setup agent --join agents.token --set attributes=rack:a
+    Examples:
+      mesos-py setup agent --join agents.token --set attributes=rack:a
 
     Running it again needs no token. The command then applies --set, and fetches the current CA and
     list of masters. It restarts the agent only after a change, and tasks keep running.
@@ -141,7 +142,8 @@ def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[byte
     masters = [parse_address(each, "renew-from") for each in agent.settings.get("renew-from", ())]
     ca = read(agent.directory / CA_FILE)
     if token is not None:
-        # Either the token or the agent's files can be the more recent ones.
+        # Use the masters and CAs of both the token and the agent's files, since either may be
+        # newer.
         masters += [Address(each, HTTP_PORT) for each in token.master_ids]
         ca = token.ca.encode() + (ca if _is_pem(ca) else b"")
     try:

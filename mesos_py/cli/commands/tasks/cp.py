@@ -41,12 +41,13 @@ def command(
 ) -> int:
     """Copy a file or folder from the sandbox of TASK (a name, id or id prefix) to DEST.
 
+    \b
+    Examples:
+      mesos-py cp train:model.pt .  # one file
+      mesos-py cp train:. results   # the whole sandbox
+
     The task may have ended. If DEST is a folder, the copy is made inside it, and - writes a file to
     stdout. To send files to a task, use `mesos-py run --upload`.
-
-    \b
-    mesos-py cp train:model.pt .
-    mesos-py cp train:. whole-sandbox
 
     Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy.
     """
@@ -64,7 +65,7 @@ def command(
 
     with contextlib.ExitStack() as stack:
         for number in ENDING:
-            # Unwind, so that the temporary file is removed.
+            # Turn the signal into SystemExit, so that the temporary file is removed.
             if signal.getsignal(number) is signal.SIG_DFL:
                 signal.signal(number, lambda got, _: sys.exit(of_signal(got)))
                 stack.callback(signal.signal, number, signal.SIG_DFL)
