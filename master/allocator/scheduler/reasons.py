@@ -82,7 +82,7 @@ def _pausing_advice(verdict: Verdict) -> str:
 def _never(done: Pass, wait: Wait) -> str:
     """Name the rule that denies a unit although the agents are large enough."""
     policy = done.model.policy
-    if not policy.reach.can_fit(wait.contender, wait.need, wait.together):
+    if not policy.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
         return ""
     for role in ancestors(wait.contender.role):
         for name, limit in policy.roster.tree[role].policy.limit.items():

@@ -16,6 +16,11 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "gang-that-needs-a-gpu-agent-is-told-of-the-guarantee-in-its-way": Scenario(
+        (LARGE, LARGE, (4, 8, 2)),
+        (Job("bob", 5, MEDIUM, scheduler="jobs", gang=True),),
+        (Role("b", guarantee=(3, 6, 0)),),
+    ),
     "single-task-keeps-its-booking": Scenario(
         (MEDIUM, MEDIUM),
         (
