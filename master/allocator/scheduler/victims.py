@@ -141,7 +141,9 @@ class Search:
                 starts.append([each])
         for first in starts:
             model.undo(mark)
-            best = min(best, self._attempt(sites, count, first), key=_Attempt.rank)
+            attempt = self._attempt(sites, count, first)
+            if attempt.rank() < best.rank() and not self._wastes_own_work(attempt, mark):
+                best = attempt
         if starts:
             model.undo(mark)
             best = self._attempt(sites, count, best.first)
@@ -191,6 +193,32 @@ class Search:
         if wait.need.gang and (placed < count or not self._claim.may_take(causes)):
             return _Attempt(0, [], first)
         return _Attempt(placed, chosen if placed else [], first)
+
+    def _wastes_own_work(self, attempt: _Attempt, mark: int) -> bool:
+        """Return whether the latest attempt began with own work whose room it did not need.
+
+        Such a kill only lowers the user's holdings, so that the need may preempt other users. The
+        victim would then restart in its old place. The caller must undo the model to `mark`.
+        """
+        model = self._model
+        bookings = model.bookings[len(model.bookings) - attempt.placed :]
+        sites = [model.site(each.agent_id) for each in bookings]
+        for own in (each for each in attempt.first if each.cause is Cause.OWN_WORK):
+            model.undo(mark)
+            if self._makes_room([each for each in attempt.victims if each is not own], sites):
+                return True
+        return False
+
+    def _makes_room(self, victims: Iterable[Choice], sites: Iterable[Site]) -> bool:
+        """Stop some victims, and return whether one task can then be placed on each site."""
+        model = self._model
+        for each in victims:
+            model.stop(each.unit)
+        for site in sites:
+            if model.obstacle(self._wait, site, coming=True):
+                return False
+            model.place(self._wait, site, coming=True)
+        return True
 
     def _enqueue(self, queue: _Queue, site: Site, number: int, placed: int) -> None:
         if (victims := self._cheapest_on(site)) is not None:

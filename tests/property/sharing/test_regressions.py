@@ -16,6 +16,15 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "own-task-is-not-killed-only-to-bring-its-user-within-the-share": Scenario(
+        ((8, 16, 0), LARGE, (4, 8, 2)),
+        (
+            Job("ann", 2),
+            Job("bob", 2, (1, 2, 1), preemptible=True),
+            Job("cy", 2, (1, 2, 1), role="b/x", start_s=8663),
+            Job("cy", 6, (2, 1, 0), role="b/x", scheduler="jobs", priority=-1),
+        ),
+    ),
     "gang-that-needs-a-gpu-agent-is-told-of-the-guarantee-in-its-way": Scenario(
         (LARGE, LARGE, (4, 8, 2)),
         (Job("bob", 5, MEDIUM, scheduler="jobs", gang=True),),
