@@ -331,7 +331,8 @@ class Scheduler:
         """Ignore a need for a while, and release its bookings in the next cycle."""
         self.lapses += bool(wait.paid)
         wait.lapse(now_s)
-        self.wake_s = now_s
+        self.is_stale = self._is_changed = True
+        self.wake_s = min(self.wake_s, now_s + _MIN_INTERVAL_S)
 
 
 def _share_waiting_time(waits: Iterable[Wait]) -> None:

@@ -261,6 +261,7 @@ def unused_booking():
             assert grant.framework_id == "f"
             h.decline(grant, 5.0)
         assert h.revocations() == []
+        assert h.allocator.next_wake_s() > h.now_s
         h.advance(1.0)
     return h
 
