@@ -503,7 +503,11 @@ class Engine(Allocator):
         return self._headroom.dry_run_copy(view)
 
     def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
-        headroom, calendar = self._dry_run_rules(view), self.scheduler.calendar
+        return self._with_next_calendar(self._dry_run_rules(view), view, now_s)
+
+    def _with_next_calendar(self, headroom: Headroom, view: ClusterView, now_s: float) -> Headroom:
+        """Load the bookings of the next cycle, or those of the last cycle if the queue is long."""
+        calendar = self.scheduler.calendar
         if len(self.scheduler.waits) <= MANY_WAITS:
             calendar = self.scheduler.next_calendar(view, headroom, now_s)
         headroom.load(calendar)

@@ -321,8 +321,7 @@ class PlanAllocator(Engine):
         if self.state is None:
             return super()._dry_run_headroom(view, now_s)
         rules = self._dry_rules(self.state.copy(), view, now_s)
-        rules.load(self.scheduler.calendar)
-        return rules
+        return self._with_next_calendar(rules, view, now_s)
 
     # --- Entitlements ----------------------------------------------------------------------------
 

@@ -5,8 +5,10 @@ from master.allocator.drf import DrfAllocator
 from master.allocator.lottery import LotteryAllocator
 from master.allocator.plan.allocator import PlanAllocator
 from master.allocator.priority import PriorityAllocator
-from mesos_py.allocation import Allocator, AllocatorOptions
+from mesos_py.allocation import Allocator, AllocatorOptions, Need
+from mesos_py.resources import Resources
 from mesos_py.testing.allocator_contract import AllocatorContract
+from mesos_py.testing.allocator_harness import AllocatorHarness
 from mesos_py.testing.allocator_reserved_contract import AllocatorReservedContract
 from mesos_py.testing.allocator_rules_contract import AllocatorRulesContract
 from mesos_py.testing.allocator_volumes_contract import AllocatorVolumesContract
@@ -65,3 +67,18 @@ class TestPlanAllocatorWithAConsumerPerRole(Contract):
         allocator = PlanAllocator(options)
         allocator.set_plan(load_plan(consumers, 'units = "resources"'))
         return allocator
+
+    def test_explanation_ignores_the_booking_of_a_withdrawn_need(self):
+        options = AllocatorOptions()
+        h = AllocatorHarness(self.make(options), options)
+        h.agent("a1", "cpus:2;mem:64")
+        need = Need("r", Resources.of(cpus=1, mem=32), 2, gang=True)
+        h.framework("gang", "r", needs=(need,))
+        h.framework("other", "r")
+        h.change_framework("gang", watching=True, suppressed=frozenset({"r"}))
+        assert h.cycle() == []
+
+        h.change_framework("gang", needs=())
+
+        assert h.allocator.explain("other", h.cluster, h.now_s) == []
+        assert [each.framework_id for each in h.cycle()] == ["other"]
