@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import copy
 import math
+from collections.abc import Iterator
 from typing import Final
 
 from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
-from agent.core.state.effects import Stop
-from agent.core.state.records import task_message
+from agent.core.state.effects import Stop, TaskKey
+from agent.core.state.records import role_of, task_message
 from agent.core.tasks import pauses
 from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
+from mesos_py.errors import InvalidValue
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -55,6 +58,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         can_pause=s.can_pause,
         can_signal=True,
     )
+    register.tasks.extend(_absent_tasks(s))
     if s.archive is not None:
         register.has_history = s.archive.existed or bool(s.agent_id)
     for each in s.executors.values():
@@ -64,6 +68,40 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
             )
             item.framework_id.value, item.executor_id.value = each.key
     return agent_pb2.Call(type=agent_pb2.Call.REGISTER, register=register)
+
+
+def _absent_tasks(s: AgentState) -> Iterator[pb.Task]:
+    """Describe the tasks that have a pending terminal update but no record, as after a refusal.
+
+    The master would report an unlisted task as TASK_GONE, and then forward a second terminal state.
+    """
+    for key in (each for each in s.updates if each not in s.tasks):
+        head, last = s.updates.head(key), s.updates.terminal(key)
+        if head is None or last is None or not _has_valid_ids(key):
+            continue
+        message = pb.Task(
+            task_id=last.task_id,
+            framework_id=pb.FrameworkID(value=key[0]),
+            agent_id=s.info.id,
+            state=last.state,
+            statuses=[last],
+            status_update_state=head.state,
+            status_update_uuid=head.uuid,
+        )
+        message.statuses[0].ClearField("data")
+        if (framework := s.frameworks.get(key[0])) is not None:
+            message.allocation_role = role_of(pb.TaskInfo(), framework)
+        yield message
+
+
+def _has_valid_ids(key: TaskKey) -> bool:
+    """Return whether the master accepts a registration that lists the task."""
+    try:
+        check_id("framework_id", key[0])
+        check_id("task_id", key[1])
+    except InvalidValue:
+        return False
+    return True
 
 
 def _other_owners(s: AgentState) -> list[agent_pb2.Call.Owner]:

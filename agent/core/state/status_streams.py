@@ -106,6 +106,12 @@ class UpdateStreams:
         stream = self._streams.get(key)
         return stream.queue[0] if stream is not None and stream.queue else None
 
+    def terminal(self, key: TaskKey) -> pb.TaskStatus | None:
+        """Return the task's unacknowledged terminal update, if it has one."""
+        stream = self._streams.get(key)
+        last = stream.queue[-1] if stream is not None and stream.queue else None
+        return last if last is not None and is_terminal(last.state) else None
+
     def waiting(self, key: TaskKey) -> int:
         """Return the number of unacknowledged updates for the task."""
         stream = self._streams.get(key)

@@ -281,7 +281,8 @@ def _merge_task(
         return
     if task is None:
         task = c.restore_completed(framework, agent.agent_id, task_id)
-        if task is not None:
+        # An agent that refused the launch reports neither its resources nor its exact role.
+        if task is not None and (resources or not is_terminal(item.state)):
             # The task had left the ledger, so use the agent's values.
             task.role, task.resources = item.allocation_role or "*", resources
             task.short = item.short
@@ -298,6 +299,8 @@ def _merge_task(
     if task.update_state is None and item.HasField("status_update_state"):
         task.update_state = item.status_update_state
         task.update_uuid = item.status_update_uuid
+        if is_terminal(task.update_state) and item.statuses:
+            _record_end(c, task, item.statuses[-1])
     if task_id in framework.early_kills and not is_terminal(task.state):
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
         task.has_long_grace = True  # until `send_kill` below finds out
@@ -323,6 +326,14 @@ def _merge_task(
         master_updates.send(c, framework, status)
     if task.kill_pending:
         kills.send_kill(c, task, task.pending_kill)
+
+
+def _record_end(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
+    """Record a reported terminal status, because its update will be treated as a retry."""
+    if not task.statuses or task.statuses[-1].state != status.state:
+        master_updates.add_to_history(c, task, status)
+        if status.not_on_agent:
+            c.counters["launches_returned"] += 1
 
 
 def _reported_end_s(item: pb.Task) -> float | None:

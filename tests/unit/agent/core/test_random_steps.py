@@ -53,7 +53,7 @@ EXECUTORS = st.sampled_from(["x", "y", "d"])
 # Checks that apply only in some states. The runs must reach each of them.
 CHECKS = (
     *("probe started", "probe ended", "container killed", "launch repeated", "update sent"),
-    *("executor subscribed", "executor reported", "task missing from a registration"),
+    *("executor subscribed", "executor reported", "refused task in a registration"),
     "task paused",
 )
 
@@ -400,10 +400,11 @@ class AgentRuns(RuleBasedStateMachine):
         self.connected = True
         self.world.register()
         self.look()
-        # A task missing from the registration has its terminal update pending.
-        for task_id in unsettled - named:
-            assert ("F1", task_id) in self.world.core.state.updates
-            self.reached["task missing from a registration"] += 1
+        assert unsettled <= named
+        for task_id in unsettled:
+            if ("F1", task_id) not in self.world.core.state.tasks:
+                assert ("F1", task_id) in self.world.core.state.updates
+                self.reached["refused task in a registration"] += 1
 
     # ---- What must hold ------------------------------------------------------------------
 

@@ -58,6 +58,17 @@ def test_reregistration_lists_live_and_unacknowledged_terminal_tasks():
     assert [info.id.value for info in register(world).frameworks] == ["F1"]
 
 
+def test_registration_lists_a_refused_launch_with_a_valid_id_until_it_is_acknowledged():
+    world = AgentWorld()
+    world.core.state.unhealthy = "the disk is full"
+    world.run(command("t"), command("../invalid"))
+    (task,) = register(world).tasks
+    assert (task.task_id.value, task.state) == ("t", pb.TASK_LOST)
+    assert task.status_update_uuid == world.last("t").uuid
+    world.acknowledge("t")
+    assert not register(world).tasks
+
+
 def test_registration_includes_a_tasks_revocation_cost():
     world = AgentWorld()
     world.run(command("dear", revocation_cost=0.0), command("plain"))

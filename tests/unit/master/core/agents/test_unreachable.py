@@ -9,6 +9,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from tests.kit.agent.core import AgentWorld, command
 from tests.kit.master.core import World
 from tests.kit.master.scenes import PARTITION_AWARE
 
@@ -74,6 +75,30 @@ def test_frameworks_are_notified_only_after_the_unreachable_mark_is_persisted():
     assert update.update.status.state == pb.TASK_UNREACHABLE
     assert update.update.status.unreachable_time.nanoseconds == int(since * 1e9)
     scene.world.check()
+
+
+def test_launch_refused_during_a_partition_ends_as_dropped_and_never_as_gone():
+    world = World()
+    agent, framework = world.agent(), world.framework(capabilities=[PARTITION_AWARE])
+    framework.start("t")
+    host = AgentWorld()
+    host.framework.CopyFrom(framework.info)
+    host.core.state.unhealthy = "the disk is full"
+    host.run(command("t"))
+    agent.disconnect()
+    world.advance(80)
+    assert [each.state for each in framework.updates()] == [pb.TASK_UNREACHABLE]
+
+    report = host.core.register_call("v", 1).register
+    agent.register(tasks=report.tasks, frameworks=report.frameworks)
+
+    assert framework.updates() == []
+    assert [each.state for each in framework.reconcile(("t", agent.id))] == [pb.TASK_DROPPED]
+    framework.acknowledge(agent, "t", host.last("t").uuid)
+    (task,) = world.cluster.frameworks[framework.id].completed_tasks
+    assert "the disk is full" in task.statuses[-1].message
+    assert world.cluster.counters["launches_returned"] == 1
+    world.check()
 
 
 def test_unreachable_mark_is_cleared_before_registered_is_sent():
