@@ -159,7 +159,9 @@ class Campaign:
         booked = sum(each.count * each.wait.size["cpus"] for each in bookings)
         new = [one for one in found if one.agent_id == agent_id]
         owners = {each.owner.framework_id for each in bookings}
-        assert {one.beneficiary for one in new} <= owners, f"nothing is booked: {new}"
+        for one in new:
+            if one.beneficiary not in owners:
+                self.check_it_restores_headroom(one)
         going = {name for one in self.standing() for name in one.task_ids}
         room = h.agents[agent_id].total.scalars["cpus"] - sum(
             task.resources.scalars["cpus"]
@@ -172,6 +174,23 @@ class Campaign:
         self.alone += 1
         for name in (name for one in new for name in one.task_ids):
             assert room - h.tasks[name].resources.scalars["cpus"] < booked, f"not needed: {name}"
+
+    def check_it_restores_headroom(self, revocation):
+        """Check that a guarantee requires victims on an agent that the beneficiary will not use."""
+        h = self.h
+        bookings = [each for each in h.bookings() if each.state != State.FUTURE]
+        owners = {each.owner.framework_id for each in bookings}
+        assert self.promised, f"nothing is booked on the agent: {revocation}"
+        assert revocation.beneficiary in owners, f"nothing is booked: {revocation}"
+        going = {name for one in self.standing() for name in one.task_ids}
+        staying = [task for name, task in h.tasks.items() if name not in going]
+        uses = [(t.role, t.agent_id, t.resources.scalars["cpus"]) for t in staying]
+        uses += [(b.owner.role, b.agent_id, b.count * b.wait.size["cpus"]) for b in bookings]
+        free = sum(agent.total.scalars["cpus"] for agent in h.agents.values() if agent.active)
+        free -= sum(cpus for _, agent_id, cpus in uses if h.agents[agent_id].active)
+        unused = POLICIES["t"].guarantee["cpus"] - sum(n for role, _, n in uses if role == "t")
+        for name in revocation.task_ids:
+            assert free - h.tasks[name].resources.scalars["cpus"] < unused, f"not needed: {name}"
 
     def wind_up(self):
         """Complete all revocations, clear all needs and check that no bookings remain."""
