@@ -297,10 +297,7 @@ def _merge_task(
     task.resources = charged if charged is not None else task.resources
     returned = _adopt_state(task, item.state)
     if task.update_state is None and item.HasField("status_update_state"):
-        task.update_state = item.status_update_state
-        task.update_uuid = item.status_update_uuid
-        if is_terminal(task.update_state) and item.statuses:
-            _record_end(c, task, item.statuses[-1])
+        _adopt_update(c, task, item)
     if task_id in framework.early_kills and not is_terminal(task.state):
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
         task.has_long_grace = True  # until `send_kill` below finds out
@@ -328,8 +325,14 @@ def _merge_task(
         kills.send_kill(c, task, task.pending_kill)
 
 
-def _record_end(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
-    """Record a reported terminal status, because its update will be treated as a retry."""
+def _adopt_update(c: Cluster, task: Task, item: pb.Task) -> None:
+    """Adopt the update that the agent has in flight."""
+    task.update_state = item.status_update_state
+    task.update_uuid = item.status_update_uuid
+    if not (is_terminal(item.status_update_state) and item.statuses):
+        return
+    # The terminal update itself will count as a retry, and retries are not recorded.
+    status = item.statuses[-1]
     if not task.statuses or task.statuses[-1].state != status.state:
         master_updates.add_to_history(c, task, status)
         if status.not_on_agent:
