@@ -111,6 +111,8 @@ class Scenario:
     def _gang(self, name):
         job = self._pick(self._batch, self._batch, self._periodic)(name)
         job.pop("parallel", None)
+        # Members that exit at once could not overlap with a restart that comes too early.
+        job["command"] += " stop_s=inf"
         gang = self._some(per_agent=self._pick(1, 2), torch=True, until_leader_exits=True)
         return job | {"instances": self._pick(2, 3), "gang": gang or True}
 
@@ -121,6 +123,13 @@ class Scenario:
         if self._at_most_once and job["type"] == "service":
             job["update"] = self._update(surge=0, unavailable=1)
         self.world.apply(job, secrets={"env": dict.fromkeys(job.get("secret_env", ()), SECRET)})
+        if job.get("gang") and job.get("retries"):
+            # The random faults rarely restart a gang while it has room to start again.
+            self.world.after(2, lambda: self._fail_member(name))
+
+    def _fail_member(self, name):
+        if members := [each for each in self.world.alive(name) if each.started_s]:
+            members[-1].exit(1)
 
     # --- Steps -----------------------------------------------------------------------------------
 
