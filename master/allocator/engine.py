@@ -265,8 +265,7 @@ class Engine(Allocator):
             contender.forget_agent(agent_id)
 
     def _forget_refusals(self, agent_id: str) -> None:
-        tables = (contender.refusals for contender in self.roster.all_contenders())
-        self._filters.drop_agent(agent_id, tables)
+        self._filters.drop_agent(agent_id, self._filters.tables_on(agent_id))
 
     def _framework_changed(self, row: FrameworkRow) -> None:
         before = self.roster.row(row.framework_id)

@@ -53,6 +53,8 @@ class Filters:
         self._live = 0
         self._heap: list[tuple[float, int, Refusal, FilterTable]] = []
         self._numbers = count()
+        # By agent ID, the tables that have filters for the agent, keyed by their identity.
+        self._tables: dict[str, dict[int, FilterTable]] = {}
 
     def __len__(self) -> int:
         return self._live
@@ -68,6 +70,8 @@ class Filters:
         if evicted:
             kept.remove(min(kept, key=lambda item: item.until_s))
         table[refusal.agent_id] = kept
+        if not stored:
+            self._tables.setdefault(refusal.agent_id, {})[id(table)] = table
         self._live += len(kept) - len(stored)
         heapq.heappush(self._heap, (refusal.until_s, next(self._numbers), refusal, table))
         self._prune()
@@ -75,12 +79,20 @@ class Filters:
 
     def clear(self, table: FilterTable) -> None:
         self._live -= sum(map(len, table.values()))
+        for agent_id in table:
+            self._unindex(agent_id, table)
         table.clear()
         self._prune()
 
+    def tables_on(self, agent_id: str) -> list[FilterTable]:
+        """Return the tables that have filters for an agent."""
+        return list(self._tables.get(agent_id, {}).values())
+
     def drop_agent(self, agent_id: str, tables: Iterable[FilterTable]) -> None:
         for table in tables:
-            self._live -= len(table.pop(agent_id, ()))
+            if agent_id in table:
+                self._live -= len(table.pop(agent_id))
+                self._unindex(agent_id, table)
         self._prune()
 
     def due(self, now_s: float) -> list[Refusal]:
@@ -95,6 +107,7 @@ class Filters:
                     table[refusal.agent_id] = kept
                 else:
                     del table[refusal.agent_id]
+                    self._unindex(refusal.agent_id, table)
                 ended.append(refusal)
         return ended
 
@@ -102,6 +115,12 @@ class Filters:
         while self._heap and not _is_live(self._heap[0][2], self._heap[0][3]):
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
+
+    def _unindex(self, agent_id: str, table: FilterTable) -> None:
+        tables = self._tables[agent_id]
+        del tables[id(table)]
+        if not tables:
+            del self._tables[agent_id]
 
     def _prune(self) -> None:
         if len(self._heap) > 2 * self._live + _SLACK:

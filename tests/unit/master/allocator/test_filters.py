@@ -120,3 +120,14 @@ def test_expiry_heap_does_not_grow_with_removed_decline_filters():
         filters.drop_agent(f"a{number}", [book])
     assert len(filters._heap) < 300
     assert filters.next_end_s() == 5999
+
+
+def test_agent_index_lists_only_the_tables_that_still_have_a_filter():
+    filters = Filters()
+    expired, cleared, dropped, kept = tables = [FilterTable() for _ in range(4)]
+    for table in tables:
+        filters.add(table, refusal(110 if table is expired else 120))
+    filters.due(110)
+    filters.clear(cleared)
+    filters.drop_agent("a", [dropped, cleared])
+    assert (filters.tables_on("a"), filters.tables_on("b")) == ([kept], [])
