@@ -1,4 +1,4 @@
-"""The procedures in docs/operations/upgrade.md that turn security on and off while tasks run."""
+"""Turning security on and off while tasks run, as in docs/reference/security/rollout.md."""
 
 import contextlib
 import getpass
