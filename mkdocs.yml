@@ -40,131 +40,204 @@ plugins:
 
 nav:
   - Home: index.md
-  - quickstart.md
+  - Tutorials:
+      - quickstart.md
+      - tutorials/commands.md
+      - tutorials/functions.md
+      - tutorials/service.md
+      - tutorials/two-teams.md
+      - tutorials/framework.md
+  - User guides:
+      - guides/index.md
+      - Commands and jobs:
+          - guides/run.md
+          - guides/batch.md
+          - guides/many-jobs.md
+          - guides/checkpoints.md
+          - guides/services.md
+          - guides/training.md
+      - Files, images and hardware:
+          - guides/files.md
+          - guides/secrets.md
+          - guides/images.md
+          - guides/gpus.md
+          - guides/volumes.md
+      - Python, Spark, Dask, MPI and Slurm:
+          - guides/functions.md
+          - guides/spark.md
+          - guides/dask.md
+          - guides/mpi.md
+          - guides/slurm.md
+      - Your own framework:
+          - sdk/schedulers.md
+          - sdk/shared-state.md
+          - sdk/executors.md
+          - sdk/testing.md
+          - sdk/plugins.md
+  - Operator guides:
+      - operations/index.md
+      - Set up:
+          - operations/install.md
+          - operations/manual-install.md
+          - operations/zookeeper.md
+          - operations/isolation.md
+          - operations/security.md
+      - Divide among teams:
+          - operations/tenants.md
+          - operations/quotas.md
+          - operations/plans.md
+          - operations/reservations.md
+      - Keep running:
+          - operations/console.md
+          - operations/monitoring.md
+          - operations/troubleshooting.md
+          - operations/maintenance.md
+          - operations/upgrade.md
+          - operations/backup.md
+          - operations/lost-registry.md
+      - Migrate:
+          - operations/migrating-from-mesos.md
+          - operations/marathon-clients.md
   - Concepts:
+      - concepts/index.md
       - concepts/overview.md
-      - concepts/alternatives.md
       - concepts/sharing.md
       - concepts/preemption.md
-      - reference/scheduling/allocation.md
-      - reference/scheduling/plans.md
-      - concepts/shared-state.md
+      - concepts/plans.md
+      - concepts/offers.md
       - concepts/high-availability.md
-      - concepts/glossary.md
-  - Running jobs:
-      - reference/jobs/services.md
-      - reference/jobs/batch.md
-      - reference/jobs/submissions.md
-      - reference/jobs/gangs.md
-      - reference/engines/spark.md
-      - reference/engines/dask.md
-      - reference/engines/futures.md
-      - reference/engines/slurm.md
-      - reference/engines/mpi.md
-      - reference/engines/torque.md
-      - reference/engines/flow.md
-  - Configuring tasks:
-      - reference/tasks/sandboxes.md
-      - reference/tasks/environment.md
-      - reference/tasks/uploads.md
-      - reference/jobs/files.md
-      - reference/jobs/templates.md
-      - reference/tasks/fetcher.md
-      - reference/tasks/secrets.md
-      - reference/tasks/images.md
-      - reference/tasks/gpus.md
-      - reference/jobs/placement.md
-      - reference/jobs/sidecars.md
-      - reference/tasks/stopping.md
-      - reference/scheduling/pausing.md
-      - reference/tasks/health-checks.md
-      - reference/tasks/volumes.md
-      - reference/tasks/task-groups.md
-      - reference/tasks/nested-containers.md
-  - Cluster setup:
-      - operations/install.md
-      - operations/manual-install.md
-      - operations/sizing.md
-      - reference/cluster/compiled-master.md
-      - reference/cluster/supported-versions.md
-      - operations/isolation.md
-      - reference/cluster/limits.md
-      - reference/cluster/networks.md
-      - reference/cluster/image-store.md
-      - reference/cluster/docker.md
-      - operations/plans.md
-  - Security:
-      - operations/security.md
-      - reference/security/certificates.md
-      - reference/security/access-control.md
-      - reference/security/policy.md
-      - reference/security/threat-model.md
-  - Operations:
-      - operations/console.md
-      - operations/monitoring.md
-      - reference/cluster/agent-health.md
-      - reference/cluster/history.md
-      - operations/troubleshooting.md
-      - operations/maintenance.md
-      - reference/scheduling/reservations.md
-      - operations/upgrade.md
-      - operations/backup.md
-      - operations/lost-registry.md
-      - reference/scheduling/simulator.md
-  - Migration:
-      - operations/migrating-from-mesos.md
-      - reference/job-import.md
-      - operations/marathon-clients.md
-      - reference/marathon-api.md
-      - reference/mesos-differences.md
-      - reference/v0-protocol.md
-  - SDK:
-      - sdk/schedulers.md
-      - sdk/shared-state.md
-      - sdk/executors.md
-      - sdk/testing.md
-      - sdk/plugins.md
-  - Frozen engines:
-      - reference/engines/frozen.md
-      - reference/engines/mapreduce.md
-      - reference/engines/mapreduce-data.md
-      - reference/engines/rdd.md
-      - reference/engines/webfarm.md
+      - concepts/security.md
+      - concepts/alternatives.md
   - Reference:
-      - reference/cli.md
-      - reference/configuration.md
-      - reference/scheduling-rules.md
-      - reference/job-file.md
-      - reference/plan-file.md
-      - reference/jobs-api.md
-      - reference/submissions-api.md
-      - reference/http-api.md
-      - reference/metrics.md
-      - reference/protocol-limits.md
-      - reference/stability.md
-  - Python API:
-      - reference/python-api.md
-      - reference/api/sdk.md
-      - reference/api/operator.md
-      - reference/api/jobs.md
-      - reference/api/plugins.md
-      - reference/api/testing.md
-      - reference/api/mapreduce.md
-      - reference/api/rdd.md
-      - reference/api/dask.md
-      - reference/api/futures.md
+      - reference/index.md
+      - Commands and files:
+          - reference/cli.md
+          - reference/job-file.md
+          - reference/plan-file.md
+          - reference/configuration.md
+          - reference/glossary.md
+      - Jobs:
+          - reference/jobs/services.md
+          - reference/jobs/batch.md
+          - reference/jobs/submissions.md
+          - reference/jobs/gangs.md
+          - reference/jobs/placement.md
+          - reference/jobs/files.md
+          - reference/jobs/templates.md
+          - reference/jobs/sidecars.md
+          - reference/retries.md
+      - Tasks:
+          - reference/tasks/sandboxes.md
+          - reference/tasks/environment.md
+          - reference/tasks/uploads.md
+          - reference/tasks/fetcher.md
+          - reference/tasks/secrets.md
+          - reference/tasks/images.md
+          - reference/tasks/gpus.md
+          - reference/tasks/volumes.md
+          - reference/tasks/stopping.md
+          - reference/tasks/health-checks.md
+          - reference/tasks/task-groups.md
+          - reference/tasks/nested-containers.md
+      - Scheduling:
+          - reference/scheduling-rules.md
+          - reference/scheduling/allocation.md
+          - reference/scheduling/pausing.md
+          - reference/scheduling/plans.md
+          - reference/scheduling/reservations.md
+          - reference/scheduling/transactions.md
+          - reference/scheduling/simulator.md
+      - Installation:
+          - reference/cluster/setup.md
+          - reference/cluster/supported-versions.md
+          - reference/cluster/zookeeper.md
+          - reference/cluster/compose.md
+          - reference/cluster/sizing.md
+          - reference/cluster/capacity.md
+          - reference/cluster/compiled-master.md
+          - reference/upgrade-notes.md
+          - reference/stability.md
+      - Isolation and containers:
+          - reference/cluster/isolation.md
+          - reference/cluster/limits.md
+          - reference/cluster/networks.md
+          - reference/cluster/image-store.md
+          - reference/cluster/docker.md
+      - Operation:
+          - reference/cluster/console.md
+          - reference/cluster/monitoring.md
+          - reference/metrics.md
+          - reference/cluster/doctor.md
+          - reference/cluster/troubleshooting.md
+          - reference/cluster/agent-health.md
+          - reference/cluster/history.md
+          - reference/cluster/maintenance.md
+          - reference/cluster/failover.md
+          - reference/cluster/backups.md
+          - reference/cluster/registry-recovery.md
+      - Security:
+          - reference/security/authentication.md
+          - reference/security/certificates.md
+          - reference/security/access-control.md
+          - reference/security/policy.md
+          - reference/security/rollout.md
+          - reference/security/threat-model.md
+      - Engines:
+          - reference/engines/futures.md
+          - reference/engines/spark.md
+          - reference/engines/dask.md
+          - reference/engines/mpi.md
+          - reference/engines/slurm.md
+          - reference/engines/torque.md
+          - reference/engines/flow.md
+          - reference/engines/frozen.md
+          - reference/engines/mapreduce.md
+          - reference/engines/rdd.md
+          - reference/engines/webfarm.md
+      - HTTP and gRPC:
+          - reference/jobs-api.md
+          - reference/submissions-api.md
+          - reference/http-api.md
+          - reference/protocol-limits.md
+      - Mesos and Marathon:
+          - reference/mesos-differences.md
+          - reference/v0-protocol.md
+          - reference/job-import.md
+          - reference/marathon-api.md
+      - Python:
+          - reference/python-api.md
+          - reference/sdk/schedulers.md
+          - reference/sdk/shared-state.md
+          - reference/sdk/executors.md
+          - reference/sdk/plugins.md
+          - reference/api/sdk.md
+          - reference/api/operator.md
+          - reference/api/jobs.md
+          - reference/api/futures.md
+          - reference/api/dask.md
+          - reference/api/plugins.md
+          - reference/api/testing.md
+          - reference/api/mapreduce.md
+          - reference/api/rdd.md
+  - Benchmarks:
+      - benchmarks/index.md
+      - benchmarks/scale.md
+      - benchmarks/failover.md
+      - benchmarks/jobs.md
+      - benchmarks/submissions.md
+      - benchmarks/futures.md
+      - benchmarks/engines.md
+      - benchmarks/isolation.md
+      - benchmarks/security.md
+      - benchmarks/published.md
   - Internals:
+      - internals/index.md
       - internals/architecture.md
       - internals/allocator.md
-      - internals/election.md
-      - internals/frameworks.md
-      - internals/flow.md
       - internals/testing.md
-      - internals/mutation-tests.md
       - internals/style.md
       - internals/releasing.md
       - Design decisions:
-          - internals/decisions/index.md
           - internals/decisions/0001-dependencies.md
           - internals/decisions/0002-warden.md
           - internals/decisions/0003-checkpoint.md
@@ -182,27 +255,3 @@ nav:
           - internals/decisions/0015-jobs.md
           - internals/decisions/0016-images.md
           - internals/decisions/0017-front-ends.md
-  - Benchmarks:
-      - benchmarks/index.md
-      - benchmarks/published.md
-      - benchmarks/tasks.md
-      - benchmarks/jobs.md
-      - benchmarks/submissions.md
-      - benchmarks/isolation.md
-      - benchmarks/allocation.md
-      - benchmarks/sharing.md
-      - benchmarks/plans.md
-      - benchmarks/scale.md
-      - benchmarks/shared-state.md
-      - benchmarks/scheduling.md
-      - benchmarks/flow.md
-      - benchmarks/flow-figures.md
-      - benchmarks/failover.md
-      - benchmarks/http.md
-      - benchmarks/console.md
-      - benchmarks/security.md
-      - benchmarks/mapreduce.md
-      - benchmarks/rdd.md
-      - benchmarks/engines.md
-      - benchmarks/futures.md
-      - benchmarks/frameworks.md

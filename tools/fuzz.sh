@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzz the master's HTTP/2 server with atheris. See docs/internals/testing.md.
+# Fuzz the master's HTTP/2 server with atheris. See tests/interop/README.md.
 #
 #   tools/fuzz.sh SECONDS [LIBFUZZER OPTION]...   fuzz, and report the coverage of the corpus
 #   tools/fuzz.sh FILE                            replay one input

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Run the checks and test suites of a make target. See docs/internals/testing.md.
+# Run the checks and test suites of a make target. See tests/README.md.
 #
 #   tools/test.sh test|test-system|test-frozen|test-fast|test-all|coverage [PYTEST ARGUMENT]...
 set -uo pipefail

@@ -40,6 +40,7 @@ MEANING: Final = {
         "run, logs, job logs, cp, tasks, usage: data is missing; "
         "security apply: an agent is behind; "
         "job --wait: an instance is behind; "
+        "signal, job signal: some tasks did not get the signal; "
         "doctor: a check could not run; "
         "mpi run: the job exceeds the cluster or its role's limit"
     ),

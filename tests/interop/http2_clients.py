@@ -1,6 +1,6 @@
 """The built-in HTTP/2 server against independent clients, in plaintext and with TLS.
 
-Opt-in, because the clients are not test dependencies. See docs/internals/testing.md.
+Opt-in, because the clients are not test dependencies. See tests/interop/README.md.
 """
 
 import gzip

@@ -7,7 +7,9 @@ from pathlib import Path
 import click
 import pytest
 
+from frameworks.mapreduce.cli import run as mapreduce_run
 from mesos_py.cli.main import group
+from mesos_py.config.mesos_compat import MesosCommand
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -43,8 +45,9 @@ def test_guide_shows_a_command_and_has_at_most_five_caveats(guide):
 
 def unknown_word(words):
     """Return the first subcommand or option in `words` that `mesos-py` does not have."""
-    command, remaining = group, iter(words)
-    for word in remaining:
+    command, remaining = group, list(words)
+    while remaining:
+        word = remaining.pop(0)
         context = click.Context(command, **command.context_settings)
         if word in ("--", "|", "||", "&&") or word.endswith((";", ")")):
             break
@@ -54,10 +57,15 @@ def unknown_word(words):
             if (option := options.get(word) or options.get(name)) is None:
                 return None if context.ignore_unknown_options else word
             if not option.is_flag and "=" not in word:
-                next(remaining, None)
+                del remaining[:1]
         elif isinstance(command, click.Group):
             if (command := command.get_command(context, word)) is None:
                 return word
+            # These commands also accept the options of Apache Mesos or Hadoop.
+            if isinstance(command, MesosCommand):
+                remaining = command.table.arguments(remaining)[0]
+            elif command is mapreduce_run.command:
+                remaining = mapreduce_run.split_args(remaining)[0]
         elif not context.allow_interspersed_args:
             break  # The remaining words belong to the user's program.
     return None

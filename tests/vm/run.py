@@ -1,4 +1,4 @@
-"""Runner for `make test-current` and `make test-vm`. See docs/internals/testing.md.
+"""Runner for `make test-current` and `make test-vm`. See tests/vm/README.md.
 
 python -m tests.vm.run [--only vm|chroot] [--tests 'PATH...'] [-- PYTEST ARGUMENT...]
 """

@@ -1,1 +1,1 @@
-"""Mutation tests of the authorization checks. See docs/internals/mutation-tests.md."""
+"""Mutation tests of the authorization checks. See docs/internals/testing.md#specialized-suites."""

@@ -5,7 +5,7 @@ no residual arc ever has a negative one. Each phase runs one Dijkstra search bet
 an excess and all with a deficit, adjusts the prices and augments along the arcs that became tight.
 Phases mostly alternate: `sign` is 1 from the excesses and -1 from the deficits.
 
-docs/internals/flow.md explains the algorithm.
+docs/internals/index.md#package-documentation explains the algorithm.
 """
 
 from __future__ import annotations

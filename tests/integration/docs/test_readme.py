@@ -73,8 +73,9 @@ def test_example_tests_in_the_sdk_guides_pass(tmp_path):
 
 
 def test_relative_links_in_the_docs_point_to_existing_files():
-    patterns = ("*.md", "docs/**/*.md", "frameworks/*/README.md", "examples/*/README.md")
-    for page in (path for pattern in patterns for path in ROOT.glob(pattern)):
+    folders = "docs agent bench examples frameworks master mesos_py tests tools"
+    pages = [page for folder in folders.split() for page in (ROOT / folder).rglob("*.md")]
+    for page in [*ROOT.glob("*.md"), *(each for each in pages if "node_modules" not in each.parts)]:
         for target in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text()):
             assert (page.parent / target).exists(), f"{page.name}: {target}"
 

@@ -1,6 +1,6 @@
 """Checks of the job scheduler's invariants, from its API, records and calls and from the agents.
 
-A violation's message starts with the invariant's name. See docs/internals/testing.md.
+A violation's message starts with the invariant's name. See tests/kit/job_world/README.md.
 """
 
 import base64

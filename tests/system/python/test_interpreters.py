@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import zipfile
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from tests.kit import missing_names, stripped_python
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 from tests.kit.local import LIMIT_S, environment
+from tests.kit.waiting import Deadline
 from tests.kit.wheels import ROOT, SOURCES, build_wheel
 
 CONDA = ("3.12", "3.13", "3.14")
@@ -26,11 +28,17 @@ with SparkContext() as sc:
 
 
 def run(*argv, cwd=None):
-    done = subprocess.run(
-        argv, cwd=cwd, env=environment(), capture_output=True, text=True, timeout=LIMIT_S
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    # pip can take minutes on a busy machine, so a fixed timeout would not do.
+    deadline = Deadline(LIMIT_S)
+    with subprocess.Popen(argv, cwd=cwd, env=environment(), text=True, **pipes) as process:
+        while not deadline.expired():
+            with suppress(subprocess.TimeoutExpired):
+                out, err = process.communicate(timeout=1)
+                assert process.returncode == 0, err
+                return out
+        process.kill()
+    raise AssertionError(f"did not finish: {argv}")
 
 
 @pytest.fixture(scope="module")

@@ -104,7 +104,9 @@ def _percent(fraction: float | None) -> str:
     cls=SectionedCommand,
     sections={
         "Settings": "--weight --guarantee --limit --agents --priority --need-limit",
-        "Resetting": "--no-weight --no-guarantee --no-limit --no-agents --no-priority --no-need-limit",
+        "Resetting": (
+            "--no-weight --no-guarantee --no-limit --no-agents --no-priority --no-need-limit"
+        ),
     },
     short_help="Update a role's policy.",
 )

@@ -1,7 +1,7 @@
 """A script that evaluates cases.txt on whichever engine `import pyspark` provides.
 
 Usage: cases.py OUTPUT.json [PATTERN]. With a pattern, only the matching cases are updated.
-docs/internals/testing.md says how to record answers.json with real PySpark.
+tests/README.md says how to record answers.json with real PySpark.
 """
 
 import bz2
