@@ -5,7 +5,7 @@ use_directory_urls: false  # Links also work without a web server.
 theme:
   name: material
   font: false  # Fonts would be loaded from a CDN.
-  features: [content.code.copy, navigation.footer, navigation.indexes, search.highlight]
+  features: [navigation.footer, navigation.indexes, search.highlight]
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
@@ -32,6 +32,8 @@ plugins:
             filters: ["!^_", "!_FIELD_NUMBER$", "!^(DESCRIPTOR|HasField|ClearField|WhichOneof)$"]
             inherited_members: true
             merge_init_into_class: true
+            line_length: 90
+            separate_signature: true
             show_bases: false
             show_if_no_docstring: true
             show_root_heading: true
