@@ -25,8 +25,8 @@ _RETRY_S: Final = 5.0
 def is_rolled_back(stored: Revision, cached: Revision) -> bool:
     """Return whether ZooKeeper was restored to a policy older than `cached`.
 
-    If so, the certificate revocations in `cached` must be kept. A lower version alone is no proof,
-    because versions start again in a rebuilt cluster.
+    If so, the certificate revocations in `cached` must be kept. A lower version alone does not
+    prove a rollback, because versions start again in a rebuilt cluster.
     """
     is_earlier = stored.applied.nanoseconds <= cached.applied.nanoseconds
     return stored.version < cached.version and is_earlier
@@ -35,7 +35,7 @@ def is_rolled_back(stored: Revision, cached: Revision) -> bool:
 async def follow(
     zk: ZooKeeperUrl, timeout_s: float, keeper: PolicyKeeper, leadership: Leadership
 ) -> None:
-    """Install each new revision while this master does not lead. Runs until it is cancelled."""
+    """Install each new security policy while this master is a standby. Runs until cancelled."""
     storage = open_storage(zk, timeout_s)
     try:
         while True:

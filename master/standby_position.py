@@ -1,4 +1,7 @@
-"""Keep a standby's position file current, so that it detects a lost registry once elected."""
+"""Record the registry's progress in a standby master's local position file.
+
+Once elected, the master compares the file with the registry to detect lost registry data.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +22,16 @@ from mesos_py.v1.registry_pb2 import Cluster, Position
 log = logs.get("master.identity")
 
 _FIRST_POLL_S: Final = 1.0
-# Polls back off to this interval, because under a leader of an older release each poll searches the
-# whole registry.
+# Polling backs off to this interval, because each poll searches the whole registry if the leader
+# runs an older release.
 _MAX_POLL_S: Final = 30.0
 
 
 def remember(file: PositionFile, record: Cluster) -> None:
-    """Save the registry's position, unless that would overwrite the evidence of a loss."""
+    """Save the registry's cluster ID and progress in the position file.
+
+    If the registry may have lost data, keep the old file, which is needed to detect the loss.
+    """
     if record.suspicion or not record.terms:
         return
     if (seen := file.read()) is None or identity.continues(record, seen):

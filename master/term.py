@@ -135,7 +135,10 @@ class Term:
         self.shell.rearm()
 
     def check_registry(self) -> None:
-        """Check a durable registry against the remembered position. Call once, before serving."""
+        """Compare a durable registry with the local position file, to detect lost data.
+
+        Call this once, before serving requests.
+        """
         c = self.shell.core.cluster
         if c.options.durable:
             c.identity.on_change = self._on_identity_change
@@ -144,7 +147,10 @@ class Term:
 
     @property
     def registry_suspect(self) -> bool:
-        """Whether the registry is empty, outdated or foreign, and not yet restored or accepted."""
+        """Whether the registry is unexpectedly empty, outdated or from another cluster.
+
+        The registry stays suspect until an operator restores or accepts it.
+        """
         return self.shell.core.cluster.identity.is_suspect
 
     def _on_identity_change(self) -> None:

@@ -47,15 +47,15 @@ from mesos_py.resources.vector import EMPTY
 class Window:
     """A period for which an operator has booked an agent: an advance reservation or maintenance.
 
-    A task whose time limit reaches into the period cannot use what is booked, unless the task
+    A task whose time limit overlaps the period cannot use the booked resources, unless the task
     belongs to `role` or to a role below it. Times are on the monotonic clock.
 
     Attributes:
         name: The name of the reservation. Empty for maintenance.
-        role: Whom the resources are booked for. Empty for maintenance.
+        role: The role that the resources are booked for. Empty for maintenance.
         end_s: The end of the period, which may be infinite.
         resources: The booked scalars, or EMPTY for all unreserved resources of the agent.
-        closed_s: From when tasks without a time limit are kept away too. Infinite for maintenance.
+        closed_s: When tasks without a time limit become excluded too. Infinite for maintenance.
     """
 
     name: str
@@ -96,21 +96,21 @@ class Need:
 
     Attributes:
         role: One of the framework's roles.
-        resources: Size of one unit, which must fit on a single agent.
-        count: Number of units.
+        resources: Size of one task, which must fit on a single agent.
+        count: Number of tasks.
         agent_id: Required agent, or empty for any agent that the role may use.
         mandatory: Whether the framework is unable to run with less.
         name: Display name.
         where: Further restrictions on the agents.
-        gang: Whether the units that are not running yet can only start together.
-        per_agent: The most units of a gang on one agent, or 0 for no limit.
+        gang: Whether the tasks that are not running yet can only start together.
+        per_agent: Maximum number of gang members on one agent, or 0 for no limit.
         max_task_s: The time limit of each task, if it has one.
         priority: The rank among the user's own work, highest first.
-        service: Whether the units are instances of a service.
+        service: Whether the tasks are instances of a service.
         preemptible: Whether the tasks will have a low revocation cost.
         surge: Whether the tasks replace instances of a service that still run.
         same: An attribute for which all agents of a gang must have the same value, or "".
-        same_is_preferred: Whether the gang would rather start on any agents than wait for that.
+        same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
     """
 
     role: str
@@ -152,9 +152,9 @@ class FrameworkRow:
         watching: Whether the framework watches the cell state. It can then use revoked resources
             through transactions, even in suppressed roles.
         user: The principal or, without logins, the Unix user. The frameworks of a user have one
-            share of a role between them. If it is empty, the framework is a user of its own.
+            share of a role between them. If empty, the framework counts as a separate user.
         uses_gpu_surplus: Whether a framework that is not `gpu_capable` may use the CPUs and memory
-            of an agent with GPUs, beyond the part that each free GPU keeps.
+            of an agent with GPUs, beyond the part that is set aside for each free GPU.
     """
 
     framework_id: str
@@ -258,11 +258,13 @@ class RevocationEnded:
 
 @dataclass(frozen=True, slots=True)
 class PastUsage:
-    """What each user has held lately. It is sent periodically, and only with `--usage-half-life`.
+    """Each user's recent resource usage.
+
+    The master sends this event periodically, and only with `--usage-half-life`.
 
     Attributes:
         by_owner: By role and `FrameworkRow.user`, the exponentially weighted mean of the scalars
-            that tasks held, in thousandths. It replaces the previous event.
+            that tasks held, in thousandths. Each event replaces the previous values.
     """
 
     by_owner: Mapping[tuple[str, str], Mapping[str, int]]
@@ -327,7 +329,7 @@ class Tenant:
 
     @property
     def reusable(self) -> Resources:
-        """The resources that others can use once the task has ended."""
+        """The resources that are freed when the task ends, excluding missing devices."""
         return self.resources if self.missing is EMPTY else self.resources - self.missing
 
 
@@ -346,7 +348,10 @@ class ClusterView(Protocol):
         ...
 
     def offered_to(self, framework_id: str, role: str) -> Mapping[str, int]:
-        """Return the part of `held` that is on offer. O(the framework's offers)."""
+        """Return the resources in a framework's outstanding offers, which `held` includes.
+
+        The cost is linear in the number of the framework's offers.
+        """
         return {}
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
@@ -386,7 +391,10 @@ class ClusterView(Protocol):
         return ()
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return the CPUs that an agent's tasks use beyond its total, because a pause has ended."""
+        """Return the amount of CPU by which an agent's tasks exceed the agent's total.
+
+        This happens when a paused task resumes while other tasks still use its CPUs.
+        """
         return 0
 
     def offers_to(self, framework_id: str) -> Sequence[Tenant]:
@@ -410,7 +418,8 @@ class Grant:
     """A decision to offer resources on one agent to a framework.
 
     If `max_task_s` is set, the resources are only for tasks that run at most that many seconds.
-    They come from the short-task share, unless `backfill` says that they are held for larger work.
+    With `backfill`, the resources are set aside for larger work that starts later. Otherwise they
+    come from the part of the agent that is set aside for short tasks.
     """
 
     framework_id: str
@@ -618,11 +627,17 @@ class ClaimGate(Protocol):
         ...
 
     def limit_duration(self, max_task_s: float) -> None:
-        """Set the time limit (infinity for none) of the tasks in later checks. Optional."""
+        """Set the tasks' time limit, or infinity, for later `check` calls.
+
+        Optional to implement.
+        """
         return
 
     def serve_need(self, name: str) -> None:
-        """Set the need ("" if unknown) that the tasks in later checks are for. Optional."""
+        """Name the `Need` that later `check` calls serve, or "" if unknown.
+
+        Optional to implement.
+        """
         return
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
@@ -687,9 +702,10 @@ class Allocator(ABC):
         return []
 
     def pauses(self) -> list[Pause]:
-        """Return the pauses to begin, prolong and end, each of them once (default: none).
+        """Return new decisions to pause tasks, extend pauses or resume tasks (default: none).
 
-        The master applies them to the ledger at once, and sends `Freed` for their agents.
+        Return each decision only once. The master applies the decisions to its resource ledger
+        immediately, and sends `Freed` for the affected agents.
         """
         return []
 
@@ -703,10 +719,10 @@ class Allocator(ABC):
         return
 
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
-        """Return revocations in progress, each with a smaller one to replace it (default: none).
+        """Return (current, smaller) pairs for the revocations that should shrink (default: none).
 
-        The master calls this before `called_off`. The replacement has some of the same tasks and
-        keeps the deadline, and `RevocationEnded` names it instead.
+        The master calls this before `called_off`. The smaller revocation has a subset of the tasks
+        and keeps the deadline. `RevocationEnded` then refers to the smaller revocation.
         """
         return []
 
@@ -739,14 +755,14 @@ class Allocator(ABC):
         return {}
 
     def outlooks(self) -> Mapping[str, Outlook]:
-        """Return the outlook of each framework that has one, by id (default: empty).
+        """Return which waiting tasks can start or must wait, by framework id (default: empty).
 
         The result changes only in `allocate` and `claim_gate`.
         """
         return {}
 
     def waiting_since_s(self) -> float:
-        """Return since when work has waited for resources, or infinity if none waits.
+        """Return the time since which work has been waiting for resources, or infinity if none is.
 
         While work waits, the master shortens the grace period of the tasks of removed frameworks.
         With the default result of minus infinity, the master always shortens it.
@@ -779,9 +795,9 @@ class Allocator(ABC):
         return ()
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
-        """Describe what is being held or revoked for unmet needs, or why not (default: empty).
+        """Explain what is set aside or revoked for a framework's waiting tasks (default: empty).
 
-        Must not change state.
+        If nothing is, give the reason. Must not change state.
         """
         return []
 

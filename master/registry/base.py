@@ -22,9 +22,10 @@ MAX_RECORD_BYTES: Final = 16 * 1024 * 1024
 MAX_KEY_BYTES: Final = 4096
 # Epochs are 64-bit integers on the wire and on disk.
 MAX_EPOCH: Final = 2**62
-# The record that commits a restore; see restoring.py. While it exists, the registry has at least
-# RESTORING_FORMAT, so that a release that would not finish the restore refuses the registry.
-# Deleting the record sets the format to that of the restored records.
+# The key of the record that commits a restore; see restoring.py. While this record exists, the
+# registry's format is at least RESTORING_FORMAT. Older releases, which could not finish the
+# restore, then refuse the registry. Deleting the record resets the format to the format of the
+# restored records.
 RESTORING: Final = "restoring"
 RESTORING_FORMAT: Final = 6
 

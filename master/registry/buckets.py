@@ -193,7 +193,7 @@ def decode(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
 
 
 def find(name: str, data: bytes, key: str) -> bytes | None:
-    """Return the value of `key` in one stored node. Raises InvalidValue if that is corrupt."""
+    """Return the value of `key` in one ZooKeeper node. Raises InvalidValue for a corrupt node."""
     return next((each.value for each in _parse(name, data).records if each.key == key), None)
 
 

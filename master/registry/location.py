@@ -1,4 +1,4 @@
-"""Carry the registry over when a master gets --zk, and report a registry that is left unused."""
+"""Migrate a SQLite registry to ZooKeeper when --zk is set, and warn about an unused registry."""
 
 from __future__ import annotations
 
@@ -23,16 +23,20 @@ if TYPE_CHECKING:
 
 log = logs.get("master.registry")
 
-# Exists once the master has run with --zk. Its content is only for the operator.
+# A file that exists once the master has run with --zk. Only operators read its content.
 MARKER: Final = "registry-in-zookeeper"
 MOVED: Final = f"{sqlite.NAME}.moved"
-# Older releases wrote no marker, so a file of this age may have been abandoned long ago.
+# A SQLite registry that has not changed for this long may be obsolete. The age is checked because
+# older releases switched to ZooKeeper without writing the MARKER file.
 ABANDONED_S: Final = 7 * 86400.0
 RETRY_S: Final = 1.0
 
 
 class Location:
-    """The registries that one work directory knows of. The caller holds the directory's lock."""
+    """The SQLite and ZooKeeper registries that a master's work directory has used.
+
+    The caller must hold the lock on the directory.
+    """
 
     def __init__(self, work_dir: Path) -> None:
         self._work_dir = work_dir
@@ -42,11 +46,11 @@ class Location:
         self._notice: tuple[Path, str] | None = None
 
     def unused(self) -> str:
-        """Describe the unused registry, or return "" if there is none any more."""
+        """Return the warning about an unused registry, or "" if there is no such registry."""
         return self._notice[1] if self._notice and os.path.lexists(self._notice[0]) else ""
 
     def use_sqlite(self) -> None:
-        """Report the registry in ZooKeeper, if this master has used one."""
+        """Warn that the ZooKeeper registry is now unused, if this master has run with --zk."""
         if self._marker.exists():
             self._report(
                 self._marker,
@@ -57,7 +61,10 @@ class Location:
     async def use_zookeeper(
         self, zk: ZooKeeperUrl, open_storage: Callable[[], ZooKeeperStorage]
     ) -> None:
-        """Carry a SQLite registry over, waiting for ZooKeeper, or else report it as unused."""
+        """Migrate any SQLite registry to ZooKeeper, or warn that the file is left unused.
+
+        The migration waits until ZooKeeper is reachable.
+        """
         if self._file.exists() and (reason := await self._carry_over(open_storage)):
             self._report(
                 self._file,
@@ -73,7 +80,7 @@ class Location:
             log.warning("cannot record that the registry is in zookeeper", error=error)
 
     async def _carry_over(self, open_storage: Callable[[], ZooKeeperStorage]) -> str:
-        """Move the file's records to ZooKeeper. Return the reason if any are left behind."""
+        """Move the SQLite records to ZooKeeper. Return the reason if any are left behind."""
         try:
             wal.set_aside_if_foreign(self._file)
             stored = await asyncio.to_thread(sqlite.peek_all, self._work_dir)
@@ -89,7 +96,8 @@ class Location:
             return "this master has used ZooKeeper before"
         if local.is_suspect:
             return "it is suspect, and carrying it over would accept it"
-        # The file is the cluster's latest state, so continuing its runs repeats no work.
+        # Unlike a backup, the SQLite file has the cluster's latest state. Resuming the job runs
+        # that it records cannot repeat any work.
         local = restoring.with_restoration(local, time.time_ns(), resume_runs=True)
         while True:
             try:
@@ -105,9 +113,9 @@ class Location:
 
     async def _copy(self, local: Snapshot, storage: ZooKeeperStorage) -> str:
         try:
-            # Look before claiming, because a claim deposes the leader.
+            # Inspect the registry read-only first, because claiming it deposes the current leader.
             with contextlib.suppress(NotFound):
-                # Unlike `peek_all`, this succeeds beside a busy leader.
+                # Unlike `peek_all`, `peek_keys` does not fail if a leader keeps writing.
                 if not self._claimed and await storage.peek_keys(JOB):
                     return "the registry in ZooKeeper holds jobs"
             stored = await storage.peek_all()
@@ -129,7 +137,7 @@ class Location:
             await storage.close()
 
     def _retire_file(self) -> Path:
-        """Rename the file, so that removing --zk cannot bring back outdated jobs."""
+        """Rename the SQLite file, so that removing --zk cannot bring back outdated jobs."""
         moved = self._file.replace(self._work_dir / MOVED)
         for suffix in ("-wal", "-shm"):
             with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""Choose the security policy of a restored registry, so that no revocation is undone. No I/O."""
+"""Choose the security policy after a restore, so that revoked certificates stay revoked. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.v1.security_pb2 import Revision
 
 
 def policy_after_restore(current_record: bytes, backup_record: bytes) -> bytes:
-    """Return the revision with the higher version, with the revoked certificates of both.
+    """Return the policy with the higher version, plus the revoked certificates of both policies.
 
     An empty record stands for no policy. Repeating the call with its result changes nothing.
     Raises InvalidValue or TooLarge.
@@ -22,10 +22,11 @@ def policy_after_restore(current_record: bytes, backup_record: bytes) -> bytes:
     current_lists, backup_lists = _lists_of(current), _lists_of(backup)
     if checks.is_of_replaced_directory(backup_lists, current_lists):
         return current_record
-    # Versions start again at 1 in a rebuilt cluster, so the lower version can have newer lists.
+    # Versions restart at 1 in a rebuilt cluster, so the policy with the lower version can have
+    # newer certificate revocation lists (CRLs).
     if current.version > backup.version:
         chosen, own = current, current_lists
-        # The lists of a retired authority must not return.
+        # Do not bring back the CRLs of a CA that was retired after the backup.
         others = [each for each in backup_lists.lists if each.issuer in own.latest]
     else:
         chosen, own, others = backup, backup_lists, list(current_lists.lists)
@@ -43,8 +44,8 @@ def policy_after_restore(current_record: bytes, backup_record: bytes) -> bytes:
 
 
 def _is_covered(old: RevocationList, lists: Iterable[RevocationList]) -> bool:
-    # External authorities drop expired entries, so a newer list is enough. A list from mesos-py's
-    # own authority must also contain the old entries, because two copies may have diverged.
+    # External CAs drop expired entries, so any newer CRL supersedes `old`. A CRL from mesos-py's
+    # own CA must also contain the old entries, because two copies of the CA may have diverged.
     return any(
         each.issuer == old.issuer
         and each.order >= old.order

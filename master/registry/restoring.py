@@ -1,8 +1,8 @@
 """Replace all records of a registry atomically, although ZooKeeper limits a transaction to 1 MB.
 
-The snapshot is first staged in the records `restoring/N`. The record `restoring` then commits the
-restore. The next claim of the registry finishes a committed restore, or discards an uncommitted
-one, before using any record.
+The snapshot is first staged in the records `restoring/N`. Writing the record `restoring` then
+commits the restore. The next process that claims the registry finishes a committed restore, or
+discards an uncommitted restore, before it uses any record.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def with_restoration(snapshot: Snapshot, backup_time_ns: int, *, resume_runs: bo
 
 
 def is_newer(current: Snapshot, backup: Snapshot) -> bool:
-    """Return whether `current` continues the registry of which `backup` was taken."""
+    """Return whether `current` is from the same cluster as `backup`, and its epoch is not older."""
     same_cluster = bool(backup.cluster_id) and current.cluster_id == backup.cluster_id
     return same_cluster and current.epoch >= backup.epoch
 
@@ -60,7 +60,10 @@ def staging(packed: bytes) -> list[Operation]:
 
 
 def settled(stored: Snapshot) -> Snapshot:
-    """Return what a registry holds once any restore in it is finished or discarded."""
+    """Return the registry's contents after completing a committed restore, if there is one.
+
+    The staged records of an uncommitted restore are left out.
+    """
     if RESTORING not in stored.records:
         return Snapshot(stored.epoch, _without_staging(stored.records))
     packed = b"".join(stored.records[_PART + name] for name in sorted(stored.names(_PART)))
@@ -85,7 +88,8 @@ class SettledStorage(Storage):
     async def claim(self, at_least: int = 0) -> Claimed:
         claimed = await self._backend.claim(at_least)
         epoch, old = claimed.epoch, claimed.records
-        # Sorting puts the commit record first, so that it never outlives one of its parts.
+        # Sort so that the commit record is deleted first. Otherwise a crash could leave a committed
+        # restore with missing parts.
         staged = sorted(key for key in old if key.startswith(RESTORING))
         if not staged:
             return claimed
@@ -113,9 +117,10 @@ class SettledStorage(Storage):
 
 
 async def restore(backend: Storage, backup: Snapshot, *, force: bool) -> Snapshot:
-    """Claim a registry and replace it by the result of `with_restoration`. Idempotent.
+    """Claim a registry and replace its contents with `backup`. Idempotent.
 
-    Returns the new contents. Raises Conflict like `require_replaceable`, or the backend's errors.
+    `backup` must come from `with_restoration`. Returns the new contents. Raises Conflict like
+    `require_replaceable`, or the backend's errors.
     """
     storage = SettledStorage(backend)
     claimed = await storage.claim()

@@ -52,8 +52,9 @@ class SessionTree:
     def _link_changed(self) -> None:
         session = self._session
         if session is not None and session.link is Link.SUSPENDED:
-            # A restored or wiped server drops clients that have seen a newer zxid, and never
-            # reports their session as expired. Only a new client can connect.
+            # Expire the session locally after its timeout. A restored or wiped ZooKeeper server
+            # drops clients that have seen a newer transaction ID (zxid), but never reports their
+            # sessions as expired. Only a new client can connect.
             loop = asyncio.get_running_loop()
             self._expiry = self._expiry or loop.call_later(session.timeout_s, self._expire)
         elif self._expiry is not None:

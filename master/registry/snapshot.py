@@ -16,9 +16,9 @@ from mesos_py.errors import InvalidValue
 from mesos_py.formats import check_format
 from mesos_py.v1 import backup_pb2, registry_pb2
 
-# `jobs/job/ID`, with the job's parts below it.
+# The key prefix of jobs. A job is stored at `jobs/job/ID`, with further records below that key.
 JOB: Final = "jobs/job/"
-# `jobs/upload/SHA256/USER`
+# The key prefix of the uploads that jobs use, as in `jobs/upload/SHA256/USER`.
 UPLOAD: Final = "jobs/upload/"
 _SETTINGS: Final = {
     "role policies": (keys.ROLE, keys.WEIGHT),
@@ -46,7 +46,8 @@ class Snapshot:
         if message.epoch >= MAX_EPOCH // 2:
             raise InvalidValue("backup", source, f"is damaged: its epoch is {message.epoch}")
         records = {each.key: each.value for each in message.records}
-        # A record that cannot be stored would stop every master that tried to finish the restore.
+        # Reject records that cannot be stored. Once the restore was committed, every master would
+        # fail while trying to finish it.
         check([records])
         for key, value in records.items():
             if len(value) > keys.MAX_RECORD_BYTES:
@@ -77,14 +78,14 @@ class Snapshot:
         return sum("/" not in name for name in self.names(JOB))
 
     def names(self, prefix: str) -> set[str]:
-        """Return the rest of each key that starts with `prefix`."""
+        """Return the keys that start with `prefix`, with the prefix removed."""
         return {key.removeprefix(prefix) for key in self.records if key.startswith(prefix)}
 
     def user_data(self) -> str:
         """Describe the records that users have stored, or return "" if there are none.
 
-        Agents, owners and the cached security policy do not count, because a new master records
-        them by itself.
+        Agents, framework owners and the cached security policy do not count, because a new master
+        records them by itself.
         """
         found = [f"{jobs} job{'s' * (jobs > 1)}"] if (jobs := self.jobs) else []
         for name, prefixes in _SETTINGS.items():

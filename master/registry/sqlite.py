@@ -92,7 +92,7 @@ def peek_all(work_dir: Path) -> Claimed:
     """Read a registry without changing it, even while a master uses it. Raises InvalidValue."""
     path = work_dir / NAME
     try:
-        # `immutable` makes SQLite ignore the WAL.
+        # If the WAL belongs to another database file, `immutable` makes SQLite ignore the WAL.
         uri = f"{path.absolute().as_uri()}?mode=ro&immutable={int(wal.is_foreign(path))}"
         with contextlib.closing(sqlite3.connect(uri, uri=True, timeout=_BUSY_TIMEOUT_S)) as db:
             db.execute("BEGIN")
@@ -107,7 +107,10 @@ def _invalid(path: Path, reason: str) -> InvalidValue:
 
 
 def _make_private(path: Path) -> None:
-    """Restrict the files to their owner. They hold secrets, and a restore may have widened them."""
+    """Make the database and its WAL accessible only to their owner.
+
+    The files hold secrets, and restoring them from a backup may have loosened their permissions.
+    """
     for file in (path, Path(f"{path}-wal")):
         if file.is_file() and (mode := file.stat().st_mode) & 0o077:
             try:
@@ -117,14 +120,14 @@ def _make_private(path: Path) -> None:
 
 
 class _Reader:
-    """The validating reads of one connection. They raise InvalidValue or sqlite3.Error."""
+    """A reader that validates a registry database. Methods raise InvalidValue or sqlite3.Error."""
 
     def __init__(self, path: Path, db: sqlite3.Connection) -> None:
         self._path = path
         self._db = db
 
     def has_tables(self) -> bool:
-        """Check the file's kind and format, and return False if it is new."""
+        """Validate the database's application ID and format. Return False for a new database."""
         (application,) = self._db.execute("PRAGMA application_id").fetchone()
         (version,) = self._db.execute("PRAGMA user_version").fetchone()
         (tables,) = self._db.execute("SELECT count(*) FROM sqlite_master").fetchone()
@@ -180,7 +183,8 @@ class _File:
     def _open(self) -> None:
         db = self._db
         if kind := wal.network_file_system(self.path):
-            # Hosts cannot share the WAL index. In this mode, SQLite keeps it in private memory.
+            # Hosts cannot share the memory-mapped WAL index. With exclusive locking, SQLite keeps
+            # the index in private memory.
             db.execute("PRAGMA locking_mode = EXCLUSIVE")
             log.warning(
                 "the registry is on a network file system, whose locks must work across hosts",
@@ -204,8 +208,8 @@ class _File:
 
     def claim(self, at_least: int) -> Claimed:
         with self._translate_errors():
-            # Restart the WAL twice, so that its stamps match no copy of the database made before
-            # this term.
+            # A WAL records the database's last two random stamps; see wal.py. Replace both, so that
+            # the WAL matches no copy of the database from before this leader term.
             wal.restart(self._db)
             wal.restart(self._db)
         with self._translate_errors(), self._transaction():
@@ -248,7 +252,8 @@ class _File:
             if self._wal.stat().st_size > wal.MAX_BYTES:
                 wal.restart(self._db)
         except (sqlite3.Error, OSError) as error:
-            # The write is durable in the WAL, and the next one tries again.
+            # No data is lost: the write is durable in the WAL. The next write retries the
+            # checkpoint.
             log.warning("cannot checkpoint the registry", path=str(self.path), error=error)
 
     @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Tie SQLite's write-ahead log (WAL) to the database file that it continues.
+"""Detect a SQLite write-ahead log (WAL) that belongs to a different database file.
 
 SQLite replays any WAL that it finds, even over a file that an operator has copied back from a
 backup. The first transaction of each WAL therefore replaces a random stamp in the database, and
@@ -50,7 +50,10 @@ def is_foreign(database: Path) -> bool:
 
 
 def set_aside_if_foreign(database: Path) -> None:
-    """Rename a foreign WAL. Call before opening the database. Raises OSError."""
+    """Rename the WAL if it was written for another database file.
+
+    Call this before opening the database. Raises OSError.
+    """
     if is_foreign(database):
         moved = path_of(database).replace(f"{path_of(database)}.foreign")
         log.warning(
@@ -59,14 +62,20 @@ def set_aside_if_foreign(database: Path) -> None:
 
 
 def enable(db: sqlite3.Connection) -> None:
-    """Use a WAL that only `restart` checkpoints, and that exceeds MAX_BYTES only when it is due."""
+    """Enable WAL mode without automatic checkpoints, so that only `restart` checkpoints.
+
+    A restarted WAL is truncated to MAX_BYTES, so a larger file means that a checkpoint is due.
+    """
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA wal_autocheckpoint = 0")
     db.execute(f"PRAGMA journal_size_limit = {MAX_BYTES}")
 
 
 def restart(db: sqlite3.Connection) -> None:
-    """Checkpoint the WAL and stamp the next, unless a reader is active. Raises sqlite3.Error."""
+    """Checkpoint the WAL, and start the next WAL with a new random stamp.
+
+    The WAL is not restarted while a reader is active. Raises sqlite3.Error.
+    """
     db.execute("CREATE TABLE IF NOT EXISTS wal_stamps (one INTEGER PRIMARY KEY, stamps TEXT)")
     (timeout_ms,) = db.execute("PRAGMA busy_timeout").fetchone()
     db.execute("PRAGMA busy_timeout = 0")
@@ -76,7 +85,8 @@ def restart(db: sqlite3.Connection) -> None:
         db.execute(f"PRAGMA busy_timeout = {timeout_ms}")
     if not busy:
         row = db.execute("SELECT stamps FROM wal_stamps").fetchone()
-        # `_STAMPS` does not match a file's first pair, which could not be verified.
+        # A database's first stamped WAL has no previous stamp to verify. "none" does not match
+        # `_STAMPS`, so that WAL is trusted.
         previous = row[0].rpartition(":")[2] if row else "none"
         stamps = f"wal-stamps:{previous}:{os.urandom(16).hex()}"
         db.execute("INSERT OR REPLACE INTO wal_stamps VALUES (1, ?)", (stamps,))

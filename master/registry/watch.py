@@ -20,9 +20,10 @@ POLL_S: Final = 2.0
 async def watch(
     storage: ZooKeeperStorage, leadership: Leadership, own_claim: Callable[[], bytes]
 ) -> None:
-    """End a term whose registry was replaced, which an idle leader would not notice otherwise.
+    """End this master's leader term if the registry in ZooKeeper is replaced.
 
-    Runs until it is cancelled. Raises UnsupportedFormat once this master could not take over.
+    An idle leader writes nothing, so it would not notice otherwise. Runs until cancelled. Raises
+    UnsupportedFormat if the registry's format becomes too new for this master.
     """
     try:
         while True:
@@ -34,7 +35,8 @@ async def watch(
             except UnsupportedFormat:
                 raise
             except MesosPyError as error:
-                # The election reports an unreachable ZooKeeper, and a claim reports damage.
+                # Log only at debug level. The election already reports an unreachable ZooKeeper,
+                # and `storage.claim` reports a damaged registry.
                 log.debug("cannot read the registry's head", why=error.message)
             await asyncio.sleep(POLL_S)
     finally:

@@ -89,9 +89,10 @@ class ZooKeeperStorage(Storage):
         self._head: Head | None = None
         self._version = 0
         self._buckets = Buckets()
-        # For `peek`: the head at the last call, and the bucket that held the key.
+        # A cache for `peek`: the registry's head record at the last call, and the name of the
+        # bucket that held the key.
         self._peeked: tuple[Head | None, str] = (None, "")
-        # The token of the last successful claim.
+        # The token that this object's last successful `claim` wrote to the head record.
         self.own_claim = b""
 
     async def claim(self, at_least: int = 0) -> Claimed:
@@ -171,7 +172,8 @@ class ZooKeeperStorage(Storage):
                     value = buckets.find(name, await self._read_bucket(name), key)
         if value is None:
             name, value = await asyncio.to_thread(_find, await self._read_all(), key)
-        # A concurrent write may have moved the record, so a miss is tried again.
+        # Do not cache a miss, because a concurrent write may have moved the record to another
+        # bucket.
         self._peeked = (None if value is None else head, name)
         return value
 
@@ -190,16 +192,20 @@ class ZooKeeperStorage(Storage):
         return await asyncio.to_thread(buckets.keys_under, nodes, prefix)
 
     async def peek_claim(self) -> bytes | None:
-        """Return the token of the last claim, or None without a registry. Raises MesosPyError."""
+        """Return the token that the latest `claim` stored, or None if there is no registry.
+
+        Raises MesosPyError.
+        """
         with suppress(NotFound):
             async with self._with_timeout():
                 return (await self._read_head())[0].claim
         return None
 
     async def peek_all(self) -> Claimed:
-        """Read everything without claiming the registry. A missing registry has epoch 0.
+        """Read all records without claiming the registry. A missing registry has epoch 0.
 
-        Raises InvalidValue like `claim`, or Unavailable, also if a leader keeps writing.
+        Raises InvalidValue like `claim`. Raises Unavailable if ZooKeeper fails, or if a leader's
+        writes prevent a consistent read.
         """
         for _ in range(_PEEK_ATTEMPTS):
             try:
@@ -357,8 +363,8 @@ class ZooKeeperStorage(Storage):
         async with self._with_timeout():
             names = await self._with_retries(lambda: self._tree.children(self._records_path))
         found: list[bytes | BaseException] = []
-        # Read concurrently, because round trips dominate. Each batch has its own timeout, or no
-        # master could claim a registry that has grown large.
+        # Read concurrently, because round trips dominate. Each batch has its own timeout. With one
+        # overall timeout, no master could claim a registry that has grown large.
         for start in range(0, len(names), _READS_PER_BATCH):
             async with self._with_timeout():
                 reads = map(self._read_bucket, names[start : start + _READS_PER_BATCH])

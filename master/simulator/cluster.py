@@ -52,11 +52,16 @@ def allocator_factory(name: str) -> Callable[[AllocatorOptions], Allocator]:
 
 
 class VirtualCluster:
-    """A master core and its agents. It is also the core's outbox.
+    """A master core with simulated agents. This object receives the core's outgoing messages.
 
-    An agent reports one status per task: TASK_FINISHED after the time given in `durations`, or
-    TASK_KILLED at once. `changed` collects the agents whose allocations have changed, for a caller
-    to clear. The wall clock starts at `start_wall_s`. `on_tick` is called after the core's timers.
+    An agent reports one status per task: TASK_FINISHED after the task's duration, or TASK_KILLED as
+    soon as the task is killed.
+
+    Attributes:
+        durations: The run time of each task, by task ID.
+        changed: The agents whose allocations have changed. The caller clears this collection.
+        start_wall_s: The wall-clock time at the start of the simulation.
+        on_tick: A callback that runs after the core's timers.
     """
 
     def __init__(self, loop: EventLoop, allocator: str, options: AllocatorOptions) -> None:
@@ -108,7 +113,7 @@ class VirtualCluster:
         self._deliver()
 
     def stop_guarantee_updates(self) -> None:
-        """Stop GUARANTEE events, which only inform and are costly to compute."""
+        """Disable GUARANTEE events, which are only informational and are costly to compute."""
         self.core.cluster.guarantees.muted = True
 
     def settle(self) -> None:
@@ -218,7 +223,7 @@ class VirtualFramework:
             self.use_transactions()
 
     def use_transactions(self) -> None:
-        """Watch the cell state, so that the framework's needs count without offers.
+        """Watch the cell state, so that the master counts the framework's demand without offers.
 
         The framework keeps a copy of the cell state only if it was created with `watch`.
         """
@@ -269,7 +274,7 @@ class VirtualFramework:
         self._send(Call(type=Call.REVIVE if needs else Call.SUPPRESS))
 
     def declare(self, needs: Iterable[Need]) -> None:
-        """Replace the framework's needs."""
+        """Declare the framework's resource demand to the master, replacing the previous demand."""
         requests = requests_of(needs)
         self._send(Call(type=Call.REQUEST, request=Call.Request(requests=requests)))
 

@@ -13,7 +13,7 @@ class TaskClock:
     """A countdown of a task's run time.
 
     `on_done` is called when the task has run for `run_s`, which may be infinite. `on_lease_end` is
-    called when a pause was neither prolonged nor ended in time, and must resume the task.
+    called when a pause expires without being extended or ended. That callback must resume the task.
     """
 
     def __init__(
@@ -29,7 +29,8 @@ class TaskClock:
         self._ended_pauses_s = 0.0
         self._paused_since_s: float | None = None
         self._resumes_s = math.inf
-        # The event loop cannot cancel a callback, so only the latest one counts.
+        # The number of the latest timer. The event loop cannot cancel a callback, so callbacks with
+        # older numbers are ignored.
         self._timer = 0
         self._set_timer(run_s)
 
@@ -51,7 +52,7 @@ class TaskClock:
         return self._loop.now_s - self.started_s - self.paused_s
 
     def pause(self, lease_s: float) -> None:
-        """Begin or prolong a pause."""
+        """Pause the task, or extend its current pause, until `lease_s` from now."""
         if self._paused_since_s is None:
             self._paused_since_s = self._loop.now_s
         self._resumes_s = self._loop.now_s + lease_s
@@ -68,7 +69,7 @@ class TaskClock:
         self._timer += 1
 
     def report(self) -> TaskPause:
-        """Return the state as an agent reports it."""
+        """Return the task's pause state as an agent reports it."""
         pause = TaskPause(paused=self.is_paused, total_seconds=self.paused_s)
         if self.is_paused:
             pause.current_seconds = self.current_pause_s

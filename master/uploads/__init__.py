@@ -1,1 +1,1 @@
-"""Files that the leader holds for clients until their agents have fetched them."""
+"""Files that clients upload to the leading master, for agents to fetch."""

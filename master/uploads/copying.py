@@ -24,7 +24,10 @@ STALL_S: Final = 10.0
 
 
 class Copier:
-    """The copies in progress, at most one per upload. Use from one event loop, then `close`."""
+    """A copier that fetches uploads from other masters, with at most one transfer per upload.
+
+    Use it from one event loop, and then call `close`.
+    """
 
     def __init__(self, uploads: UploadService, guard: Guard) -> None:
         self._uploads = uploads
@@ -34,14 +37,14 @@ class Copier:
         self._failed: set[tuple[str, str]] = set()
 
     async def copy_missing(self, needed: Iterable[tuple[str, str]]) -> None:
-        """Copy the (user, digest) pairs that this master lacks. Failures are logged."""
+        """Copy the uploads, given as (user, digest), that this master lacks. Logs failures."""
         missing = [each for each in needed if not await self._uploads.has(*each)]
         self._failed.intersection_update(missing)
         for each in missing:
             await asyncio.shield(self.start(*each))
 
     def start(self, user: str, digest: str) -> asyncio.Task[None]:
-        """Start copying one upload, unless that is in progress."""
+        """Start copying an upload, or return the task that is already copying it."""
         key = user, digest
         if key not in self._copying:
             self._copying[key] = asyncio.create_task(self._copy(user, digest))
@@ -73,7 +76,10 @@ class Copier:
             log.warning("cannot copy a job's upload", user=user, digest=digest, why=why)
 
     async def _copy_from(self, peer: Address, user: str, digest: str) -> None:
-        """Copy or resume an upload, whose digest the store verifies. Raises MesosPyError."""
+        """Copy an upload from another master, resuming any partial copy.
+
+        The upload store verifies the digest. Raises MesosPyError.
+        """
         identity, offset = self._guard.identity, await self._uploads.received(user, digest)
         request = GetUploadRequest(user=user, digest=digest, offset=offset)
         async with rpc.open_channel(peer, identity) as channel:

@@ -1,8 +1,9 @@
-"""The file of one upload.
+"""The file that stores one upload.
 
-It has no name unless it is durable, so that a crash leaves nothing behind. A durable upload is
-written as NAME.part, and renamed once it is verified and synced. It is then closed, because the
-versions of all jobs can have more uploads than the master has file descriptors to spare.
+A temporary upload uses an unnamed file, so that a crash leaves nothing behind. A durable upload,
+which belongs to a stored job, is written as NAME.part and renamed after verification and fsync. The
+renamed file is closed, because stored jobs can have more uploads than the master has file
+descriptors.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ PARTIAL: Final = ".part"
 
 @dataclass
 class UploadFile:
-    """An upload's content and the reasons to keep it. Its methods block, and raise OSError."""
+    """An upload's content and its retention deadlines. Methods block, and raise OSError."""
 
     file: IO[bytes]
     size: int
@@ -29,8 +30,8 @@ class UploadFile:
     path: Path | None = None
     hash: hashlib._Hash = field(default_factory=hashlib.sha256)
     leased_until_s: float = 0.0
-    # Set while a job may need the upload. Only a registry read after this time can unpin the
-    # upload.
+    # Set while the upload is pinned, which means protected from deletion because a job may need it.
+    # Only a registry read after this time can show that no job does.
     pinned_until_s: float | None = None
 
     @classmethod
@@ -39,13 +40,13 @@ class UploadFile:
 
     @classmethod
     def load(cls, path: Path) -> UploadFile:
-        """Find a durable upload, which counts as pinned until the registry has been read."""
+        """Load a durable upload from disk, protected from deletion until the registry is read."""
         size = path.stat().st_size
         with path.open("rb", buffering=0) as file:
             return cls(file, size, size, path, pinned_until_s=0.0)
 
     def open(self) -> IO[bytes]:
-        """Return a new descriptor, for `os.pread`, that survives the upload's deletion."""
+        """Open the upload for `os.pread`. The file stays readable if the upload is deleted."""
         if self.path is not None:
             return self.path.open("rb", buffering=0)
         return os.fdopen(os.dup(self.file.fileno()), "rb", buffering=0)
@@ -56,18 +57,21 @@ class UploadFile:
         self.received += written
 
     def move_to(self, path: Path) -> None:
-        """Continue in a private, named file that `commit` renames to `path`."""
+        """Move the content into a private .part file, which `commit` later renames to `path`."""
         path.parent.mkdir(mode=0o700, exist_ok=True)
         self.path = path.with_suffix(PARTIAL)
         fd = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
         unnamed, self.file = self.file, os.fdopen(fd, "r+b", buffering=0)
-        # A buffered writer completes short writes.
+        # Copy through a buffered writer, because an unbuffered write may be partial.
         with unnamed, os.fdopen(fd, "wb", closefd=False) as copy:
             unnamed.seek(0)
             shutil.copyfileobj(unnamed, copy)
 
     def commit(self) -> None:
-        """Make a complete, named file survive a power failure. Idempotent."""
+        """Rename and fsync a complete .part file, so that it survives a power failure.
+
+        Idempotent.
+        """
         if self.path is None or self.path.suffix != PARTIAL:
             return
         os.fsync(self.file.fileno())

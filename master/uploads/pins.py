@@ -1,4 +1,7 @@
-"""Keep, or copy from other masters, the uploads that have a record `jobs/upload/SHA256/USER`."""
+"""Keep the uploads that stored jobs use, and copy missing uploads from other masters.
+
+Each such upload has the registry record `jobs/upload/SHA256/USER`.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,8 @@ from mesos_py.telemetry import logs
 log = logs.get("master.uploads")
 
 PREFIX: Final = UPLOAD
-# Polling can be infrequent, because clients send new uploads to every running master, where the
-# uploads start out pinned.
+# Polling can be infrequent. Clients send each new upload to every running master, and a new upload
+# starts out pinned (protected from deletion).
 POLL_S: Final = 60.0
 RETRY_S: Final = 5.0
 
@@ -33,7 +36,7 @@ async def follow(
     copier: Copier,
     leader_changed: asyncio.Event,
 ) -> None:
-    """Update the pins and copy missing uploads periodically. Runs until it is cancelled."""
+    """Periodically pin the uploads that jobs use, and copy missing ones. Runs until cancelled."""
 
     def copy_if_stored(user: str, digest: str) -> None:
         shell = leadership.shell
@@ -51,7 +54,8 @@ async def follow(
         leader_changed.clear()
         read_s, keys = time.monotonic(), None
         if (term := leadership.term) is not None:
-            # The jobs that a suspect registry lacks may yet be restored.
+            # Unpin nothing if the registry may have lost data. An operator may still restore the
+            # missing jobs, which would need their uploads.
             if not term.registry_suspect:
                 keys = list(term.shell.core.cluster.registry.keys(PREFIX))
         elif zk is not None:

@@ -1,4 +1,4 @@
-"""The authorized calls of the upload store, which keep its I/O off the event loop."""
+"""Authorize calls to the upload store, and run the store's I/O outside the event loop."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from mesos_py.v1 import transfer_pb2 as pb
 
 T = TypeVar("T")
 
-# Readers share a budget, so that a launch on thousands of agents does not exhaust the memory.
+# All downloads share this much buffer memory, so that a launch on thousands of agents does not
+# exhaust the master's memory.
 _BUFFER_BYTES: Final = 8 << 20
 _MIN_READ_BYTES: Final = 16 << 10
 _MAX_READ_BYTES: Final = 512 << 10
@@ -29,14 +30,15 @@ _MAX_USER: Final = 255
 
 
 class UploadService:
-    """The handler of the calls for uploads. Use from one event loop, then `close`."""
+    """The handler of the upload RPCs. Use it from one event loop, and then call `close`."""
 
     def __init__(self, store: UploadStore) -> None:
         self._store = store
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="uploads")
         self._expiry: asyncio.TimerHandle | None = None
         self._readers = 0
-        # Set with ZooKeeper. Returns the other masters, or raises Unavailable.
+        # A function that returns the other masters' addresses, or raises Unavailable. None without
+        # ZooKeeper.
         self.find_peers: Callable[[], Awaitable[list[Address]]] | None = None
         # Called with the user and digest when an agent asks for an upload that is not complete.
         self.on_missing: Callable[[str, str], None] = lambda user, digest: None
@@ -47,7 +49,7 @@ class UploadService:
         return await self._in_thread(self._store.is_empty)
 
     async def pin(self, needed: list[tuple[str, str]], read_s: float) -> None:
-        """Call `UploadStore.pin`."""
+        """Run `UploadStore.pin` on the store's thread."""
         await self._in_thread(partial(self._store.pin, needed, read_s))
 
     async def has(self, user: str, digest: str) -> bool:
@@ -57,11 +59,11 @@ class UploadService:
         return await self._in_thread(partial(self._store.received, user, digest))
 
     async def open(self, wanted: list[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
-        """Call `UploadStore.open`."""
+        """Run `UploadStore.open` on the store's thread."""
         return await self._in_thread(partial(self._store.open, wanted))
 
     async def store(self, request: pb.PutUploadRequest, caller: Caller = UNRESTRICTED) -> int:
-        """Store a part that is already authorized, and return the bytes received so far."""
+        """Store a chunk from an already authorized caller. Return the bytes received so far."""
         if self._expiry is None:
             self._expire()
         put = partial(self._store.put, request, time.monotonic())
@@ -99,7 +101,11 @@ class UploadService:
                 yield chunk
 
     async def read_chunk(self, request: pb.GetUploadRequest, caller: Caller) -> pb.UploadChunk:
-        """Return one chunk to a client, whose tasks could fetch it too. Raises MesosPyError."""
+        """Return one chunk of an upload to a client. Raises MesosPyError.
+
+        The right to run tasks as the upload's user is enough, because such a task could fetch the
+        upload too.
+        """
         caller.require(Action.RUN_TASKS, check_user("user", request.user))
         async with contextlib.aclosing(self.read(request)) as chunks:
             return await anext(chunks)

@@ -1,7 +1,7 @@
 """The upload store.
 
-Most uploads are soft state that clients send again to a new leader. Those of jobs are durable, and
-stay pinned for as long as the registry refers to them.
+Most uploads are temporary, and clients send them again after a failover. The uploads of stored jobs
+are durable. They stay pinned (protected from deletion) while the registry refers to them.
 """
 
 from __future__ import annotations
@@ -25,24 +25,29 @@ from mesos_py.errors import InvalidValue, NotFound, Refused, shown
 from mesos_py.model.task_input import DIGEST, MAX_CHUNK_BYTES
 from mesos_py.v1.transfer_pb2 import PutUploadRequest, UploadChunk
 
-# An upload that was not renewed for this long may be evicted, and after KEEP_S it is deleted.
+# An upload that its client has not renewed for LEASE_S may be evicted to make room. After a further
+# KEEP_S, the upload is deleted.
 LEASE_S: Final = 60.0
 KEEP_S: Final = 3600.0
-# How long a client has to submit the job of a durable upload. It exceeds a leader election.
+# How long a new durable upload is protected from deletion, so that the client can submit its job.
+# The period is longer than a leader election.
 PIN_S: Final = 180.0
-# The limits for uploads that hold a file descriptor. Only complete, durable uploads hold none.
+# The limits on uploads that hold a file descriptor. Every upload does, until it is both complete
+# and durable.
 MAX_PER_USER: Final = 256
 MAX_UPLOADS: Final = 2048
-# The limits for all uploads. A backup opens every upload of a job.
+# The limits on all uploads. Closed files count too, because a backup opens every upload that a job
+# uses.
 MAX_STORED_PER_USER: Final = 4096
 MAX_STORED: Final = 16384
-# Disk space that is left to the registry and the history.
+# Disk space that uploads must leave free for the registry and the task history.
 MIN_FREE_BYTES: Final = 512 << 20
 
 DIRECTORY: Final = "uploads"
 _FILE_NAME: Final = re.compile(r"([0-9a-f]{64})-([0-9a-f]{64})")
 
-# The digests of the user's name, which need not be a valid file name, and of the content.
+# The SHA-256 digests of the user name and of the content. The user name is hashed because it may
+# not be a valid file name.
 _Key: TypeAlias = tuple[str, str]
 
 
@@ -59,7 +64,10 @@ class UploadStore:
     """Uploads by user and digest. Its methods block, and must be called from one thread."""
 
     def __init__(self, directory: Path | None, limits: UploadFlags) -> None:
-        """Use `directory`, or else the temporary one. Raises InvalidValue or OSError."""
+        """Open a store in `directory`, or in the system's temporary directory if that is None.
+
+        Raises InvalidValue or OSError.
+        """
         totals = {"user": limits.upload_user_size_bytes, "store": limits.upload_store_size_bytes}
         for name, total in totals.items():
             if total < limits.upload_max_size_bytes:
@@ -86,7 +94,7 @@ class UploadStore:
             self._uploads.popitem()[1].file.close()
 
     def put(self, request: PutUploadRequest, now_s: float) -> tuple[int, bool]:
-        """Apply a request. Return the bytes received, and whether it completed the upload.
+        """Store a chunk. Return the bytes received so far, and whether it completed the upload.
 
         Raises InvalidValue or Refused.
         """
@@ -127,7 +135,10 @@ class UploadStore:
         return completed
 
     def pin(self, needed: Iterable[tuple[str, str]], read_s: float) -> None:
-        """Pin the (user, digest) pairs that jobs needed at `read_s`, and unpin the others."""
+        """Protect the `needed` uploads from deletion, and release expired pins of other uploads.
+
+        `needed` has the (user, digest) pairs that the registry listed at the time `read_s`.
+        """
         keys = {_key(*each) for each in needed}
         for key, upload in self._uploads.items():
             if key in keys:
@@ -137,7 +148,10 @@ class UploadStore:
                 upload.leased_until_s = max(upload.leased_until_s, read_s)
 
     def read(self, user: str, digest: str, offset: int, length: int) -> UploadChunk:
-        """Read part of an upload, or nothing until it is verified. Raises NotFound or OSError."""
+        """Read a chunk of an upload. Raises NotFound or OSError.
+
+        The chunk has no data until the upload is complete and verified.
+        """
         upload = self._find(_key(user, digest))
         if upload is None:
             raise NotFound("upload", digest, f"the master does not have it for user {shown(user)}")
@@ -157,7 +171,10 @@ class UploadStore:
         return upload is not None and upload.received == upload.size
 
     def open(self, wanted: Iterable[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
-        """Open the complete uploads among the (user, digest) pairs. The files survive eviction."""
+        """Open the complete uploads among the (user, digest) pairs.
+
+        The returned files stay readable even if the uploads are evicted.
+        """
         with contextlib.ExitStack() as stack:
             complete = (each for each in wanted if self.has(*each))
             files = {e: stack.enter_context(self._uploads[_key(*e)].open()) for e in complete}
@@ -173,7 +190,8 @@ class UploadStore:
     def _find(self, key: _Key) -> UploadFile | None:
         upload = self._uploads.get(key)
         if upload is not None and upload.path is not None and not upload.path.exists():
-            # Forgetting a deleted file lets a client or another master send it again.
+            # The file was deleted externally. Forget the upload, so that a client or another master
+            # can send it again.
             self._remove(key)
             return None
         return upload
@@ -188,7 +206,7 @@ class UploadStore:
             raise InvalidValue("data", f"{length} bytes", "exceeds 1 MiB or the upload's size")
 
     def _make_room(self, user: str, size: int, now_s: float) -> None:
-        """Evict unleased uploads until a new one fits. Raises Refused or OSError."""
+        """Evict uploads with expired leases until a new upload fits. Raises Refused or OSError."""
         per_user, total = self.limits.upload_user_size_bytes, self.limits.upload_store_size_bytes
         owner, _ = _key(user, "")
         own = [key for key in self._uploads if key[0] == owner]

@@ -24,7 +24,7 @@ def write_atomically(
     """
     if parents:
         path.parent.mkdir(parents=True, exist_ok=True)
-    # A random name keeps concurrent writers apart, including threads.
+    # Use a random name, so that concurrent processes and threads do not share a temporary file.
     temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
@@ -39,9 +39,9 @@ def write_atomically(
 
 
 def write_durably(path: Path, data: bytes, *, private: bool = False) -> None:
-    """Replace a file in an existing directory, with fsync. Only the owner may read a private one.
+    """Atomically replace a file in an existing directory, with fsync.
 
-    Follows symbolic links. Raises OSError.
+    With `private`, only the owner may read the file. Follows symbolic links. Raises OSError.
     """
     mode = 0o600 if private else 0o644
     write_atomically(path.resolve(), data, mode=mode, durable=True, parents=False)

@@ -21,7 +21,7 @@ def check_callbacks(receiver: object, interface: type) -> None:
 
 
 def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
-    """Log a warning for each method that resembles a callback that is not overridden."""
+    """Warn about each method whose name resembles a callback that `receiver` does not override."""
     kind = type(receiver)
     methods = dict(inspect.getmembers_static(kind, inspect.isfunction))
     inherited = {
@@ -34,7 +34,8 @@ def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
             continue
         spelling = _normalized(name)
         match = closest(spelling, inherited, _MIN_SIMILARITY)
-        # A helper such as `register(self, job)` is similar too, but takes no driver.
+        # A helper such as `register(self, job)` also resembles a callback. For an inexact match,
+        # warn only if the method takes a driver argument.
         if match and (match == spelling or _takes_driver(method)):
             log.warning(
                 "this method is not a callback, so the driver will never call it",
@@ -67,7 +68,7 @@ def _is_from_the_sdk(method: object) -> bool:
 
 
 def _normalized(name: str) -> str:
-    """Remove the differences between our names and those of other Mesos libraries."""
+    """Normalize a callback name, so that the spellings of other Mesos libraries match."""
     return name.lower().replace("_", "").removeprefix("on").replace("slave", "agent")
 
 

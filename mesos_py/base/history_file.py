@@ -32,7 +32,8 @@ T = TypeVar("T")
 Db: TypeAlias = sqlite3.Connection
 
 NAME: Final = "history.sqlite"
-# Disk space left free for the registry or the checkpoint, without which the daemon cannot work.
+# Disk space that the history leaves free for the master's registry or the agent's checkpoint. The
+# daemons cannot work without those files.
 RESERVED_BYTES: Final = 64 << 20
 _ROWS_PER_INSERT: Final = 256
 _STEPS_PER_CANCEL_CHECK: Final = 1_000_000
@@ -51,7 +52,7 @@ class Schema(NamedTuple):
 
 
 class _ForeignFile(sqlite3.DatabaseError):
-    """The file is a database of another kind."""
+    """The file is a SQLite database, but not the expected history database."""
 
 
 class HistoryFile:
@@ -59,7 +60,7 @@ class HistoryFile:
 
     Attributes:
         failures: The number of failed writes and unusable files so far.
-        is_remote: Whether it is on a network file system, where no other process can open it.
+        is_remote: Whether the file is on a network file system, which locks out other processes.
     """
 
     def __init__(self, directory: Path, schema: Schema) -> None:
@@ -79,7 +80,7 @@ class HistoryFile:
     async def write(self, change: Callable[[Db], T]) -> T:
         """Run `change` in a transaction.
 
-        It is retried if the database file has to be replaced. Raises Unavailable.
+        `change` runs again if the database file has to be replaced. Raises Unavailable.
         """
         return await asyncio.wrap_future(self._writer.submit(self._write, change))
 
@@ -128,14 +129,14 @@ class HistoryFile:
                 self._check(db)
                 return query(db)
         except _FAILURES as error:
-            # The writer may have replaced the file in the meantime.
+            # Mark the file as corrupt only if the writer thread has not already replaced it.
             if _is_corruption(error) and writer is self._db:
                 self._corrupt = True
             raise Unavailable(f"the history cannot be read: {_reason(error)}") from error
 
     def _uri(self, mode: str) -> str:
-        # Network file systems cannot share the WAL index. The unix-excl VFS keeps it in memory and
-        # locks other processes out. A read-only connection would release that lock.
+        # Network file systems cannot share the WAL index. The unix-excl VFS keeps the index in
+        # memory and locks other processes out. A read-only connection would release that lock.
         options = "mode=rw&vfs=unix-excl" if self.is_remote else f"mode={mode}"
         return f"{self.path.absolute().as_uri()}?{options}"
 
@@ -149,7 +150,7 @@ class HistoryFile:
         try:
             return self._open()
         except UnsupportedFormat as error:
-            # Leave the file for the release that wrote it.
+            # A newer release wrote this file. Leave it intact, and continue in a separate file.
             self.failures += 1
             self.path = self.path.with_name(f"history-format-{self._schema.version}.sqlite")
             log.warning("task history continues in another file", path=self.path, error=error)
@@ -210,7 +211,7 @@ def _tune(db: Db, schema: Schema) -> None:
 
 
 def connect_beside(path: Path, schema: Schema) -> Db:
-    """Open a local file for writing that a `HistoryFile` of another process has set up."""
+    """Open a second write connection to a local database that another process has set up."""
     db = sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True, isolation_level=None)
     _tune(db, schema)
     return db
@@ -254,20 +255,21 @@ def used_bytes(db: Db) -> int:
 def insert(db: Db, statement: str, rows: Sequence[Sequence[object]]) -> None:
     """Run an INSERT, in which `{}` stands for the values, for many rows at a time.
 
-    `executemany` releases the GIL for each row, and a busy event loop is slow to give it back.
+    This is faster than `executemany`, which releases the GIL for each row and then has to wait for
+    the busy event loop to release the GIL again.
     """
     if rows:
         insert_flat(db, statement, list(itertools.chain.from_iterable(rows)), len(rows[0]))
 
 
 def insert_flat(db: Db, statement: str, values: list[object], width: int) -> None:
-    """Run `insert` for concatenated rows of `width` values each."""
+    """Insert rows like `insert`, from a flat list that has `width` values per row."""
     start, most = (
         0,
         min(_ROWS_PER_INSERT, db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER) // width),
     )
     while left := (len(values) - start) // width:
-        # Powers of two keep the number of prepared statements small.
+        # Round the batch size down to a power of two, so that few distinct statements are prepared.
         count = 1 << min(most, left).bit_length() - 1
         marks = ",".join([f"({','.join('?' * width)})"] * count)
         db.execute(statement.format(marks), values[start : start + count * width])

@@ -1,4 +1,4 @@
-"""The master that clients use when none is named. See `security.defaults.default_master`."""
+"""The default master address of clients. See `security.defaults.default_master`."""
 
 from __future__ import annotations
 

@@ -18,8 +18,8 @@ Factory = Callable[..., Any]
 
 
 def entry_points(group: str) -> list[EntryPoint]:
-    """Return the entry points in `group`, which reads a file of every installed distribution."""
-    # This import is slow, and built-ins do not need it.
+    """Return the entry points in `group`. This reads a file from every installed distribution."""
+    # Import lazily, because the import is slow and built-in plug-ins do not need it.
     from importlib import metadata
 
     return list(metadata.entry_points(group=group))

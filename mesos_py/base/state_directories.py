@@ -12,7 +12,10 @@ def state_directory(name: str) -> Path:
 
 
 def old_or_new_state_directory(name: str) -> Path:
-    """Return ~/.mesos-py/NAME, the default up to 0.2.0, if it exists, or else `state_directory`."""
+    """Return the legacy directory ~/.mesos-py/NAME if it exists, or else `state_directory(name)`.
+
+    The legacy directory was the default up to release 0.2.0.
+    """
     old = Path.home() / ".mesos-py" / name
-    # A dangling link counts: its target may be on a disk that is not mounted yet.
+    # A dangling symlink counts as existing, because its target disk may not be mounted yet.
     return old if os.path.lexists(old) else state_directory(name)

@@ -3,7 +3,8 @@
 CPython omits a function if the machine that built it lacked the call, whatever the running kernel
 offers. The builds of conda-forge and uv target old C libraries.
 
-The warden imports this module, so it may only depend on the standard library.
+The agent's warden process imports this module, so the module may only depend on the standard
+library.
 """
 
 # ruff: noqa: TID251
@@ -31,13 +32,13 @@ _AT_SYMLINK_NOFOLLOW: Final = 0x100
 _UTIME_NOW: Final = (1 << 30) - 1
 _UTIME_OMIT: Final = (1 << 30) - 2
 _AT_RECURSIVE: Final = 0x8000
-# Modes of `open_path`.
+# Flags for the `resolve` argument of `open_path`.
 RESOLVE_NO_SYMLINKS: Final = 0x04
 RESOLVE_IN_ROOT: Final = 0x10
 _OPEN_TRIES: Final = 100
 _SYS_BPF: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 
-# The kernel, a seccomp filter or the file system refuses to copy.
+# The errors with which the kernel, a seccomp filter or the file system refuses copy_file_range(2).
 _NO_KERNEL_COPY: Final = frozenset(
     {errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EBADF, errno.EPERM}
 )
@@ -115,7 +116,7 @@ def open_path(directory: int, path: str, resolve: int) -> int:
     how = struct.pack("3Q", os.O_PATH | os.O_CLOEXEC, 0, resolve)
     call = (_SYS_OPENAT2, directory, os.fsencode(path), how, len(how))
     for _ in range(_OPEN_TRIES):
-        # Any concurrent mount or rename can interrupt the resolution of "..".
+        # Retry on EAGAIN, which any concurrent mount or rename can cause while ".." is resolved.
         with contextlib.suppress(BlockingIOError):
             return _syscall(*call)
     return _syscall(*call)

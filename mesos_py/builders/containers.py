@@ -50,7 +50,7 @@ def docker_container(
     """Build a Docker container for `command_task` or `custom_executor`.
 
     The agent must run with `--containerizers posix,docker`. An agent that only has
-    `--image-providers docker` runs it like an `image_container`, or rejects Docker-only settings.
+    `--image-providers docker` runs this like an `image_container`, or rejects Docker-only settings.
 
     Args:
         image: Docker image name.
@@ -146,7 +146,8 @@ def volume(text: str) -> Volume:
     A relative source is a directory in the sandbox. The source `volume:NAME` is a named volume.
     """
     source, _, rest = text.partition(":")
-    # "volume:/data:ro" mounts the sandbox's directory "volume".
+    # Not every "volume:" prefix means a named volume: "volume:/data:ro" mounts a sandbox directory
+    # that is called "volume".
     is_named = source == "volume" and "/" not in rest.partition(":")[0] and ":/" in rest
     if is_named:
         source, _, rest = rest.partition(":")
@@ -164,7 +165,7 @@ def volume(text: str) -> Volume:
 
 
 def fit(command: CommandInfo, container: ContainerInfo) -> None:
-    """Rewrite an argument list so that it follows the image's entry point, as for `docker run`.
+    """Rewrite `command` to pass its arguments to the image's entry point, like `docker run`.
 
     In Mesos, `arguments` excludes the program name for Docker and includes it everywhere else.
     Outside Docker, `value` replaces the entry point.

@@ -28,7 +28,7 @@ def secret_volume(path: str, content: bytes | str) -> Volume:
     """Build a volume that puts `content` in a file that only the task's user can read.
 
     `path` is relative to the sandbox, or may be absolute if the task has an image. Raises
-    InvalidValue if it is empty or `content` is neither bytes nor text.
+    InvalidValue if `path` is empty or `content` is neither bytes nor text.
     """
     if not path:
         raise InvalidValue("secret_files", path, "the path must not be empty")

@@ -1,4 +1,4 @@
-"""Build the needs of a scheduler that places its own tasks, within the master's limits."""
+"""Describe a shared-state scheduler's demand as `Need` objects, within the master's limits."""
 
 from __future__ import annotations
 
@@ -18,16 +18,19 @@ from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need, requests_of
 from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
-# An upper bound on the tag and length that precede each need in a call.
+# An upper bound on the protobuf tag and length bytes that precede each `Need` in a call.
 _FRAMING_BYTES: Final = 4
-# The master counts a task with a lower `revocation_cost` as cheap.
+# The master treats a task whose `revocation_cost` is below this value as preemptible.
 _CHEAP_S: Final = 60.0
 
 NeedFor: TypeAlias = Callable[[Job, TaskInfo], Need | None]
 
 
 class Running(NamedTuple):
-    """The size and role of a launched task, and its agent if it cannot run on every agent."""
+    """The size and role of a launched task.
+
+    `agent_id` is set only if the task has placement constraints.
+    """
 
     resources: Resources
     role: str = ""
@@ -40,7 +43,7 @@ def total_needs(
     max_needs: int = MAX_NEEDS,
     max_bytes: int = MAX_BYTES,
 ) -> list[Need]:
-    """Return the needs of running tasks, then of waiting tasks, truncated to the given limits.
+    """Return the `Need` list for running tasks and then waiting tasks, truncated to the limits.
 
     The master matches a framework's resources to its needs in order. Needs that are tied to an
     agent come first. Otherwise an unconstrained need could be matched to that agent's resources,
@@ -63,7 +66,7 @@ def total_needs(
 
 
 def default_need(job: Job, task: TaskInfo) -> Need | None:
-    """Describe a task by its scalar resources, time limit, class and agent, if it names one.
+    """Build a `Need` from a task's scalar resources, time limit, scheduling labels and agent.
 
     Returns None for a task that names reserved resources, which are never revoked.
     """
@@ -84,31 +87,35 @@ def default_need(job: Job, task: TaskInfo) -> Need | None:
 
 
 class Demand:
-    """The needs of the jobs in a `JobLoop` and of the tasks that it has launched.
+    """The resource demand of a `JobLoop`: its queued jobs and its launched tasks.
 
     Attributes:
-        changed: Whether tasks have come or gone since the last call of `needs`.
+        changed: Whether tasks were added or removed since the last call of `needs`.
     """
 
     def __init__(self, need_for: NeedFor) -> None:
         self._need_for = need_for
         self.changed = False
         self._agents = 0
-        # The need of one unit by job and task ID. Equal needs share one object.
+        # The `Need` of each single task, by job and task ID. Equal values share one object.
         self._units: dict[Job, dict[str, Need | None]] = {}
         self._running: dict[str, tuple[str, Running]] = {}
-        # Tasks of a pending transaction can end before its final result arrives.
+        # The IDs of live tasks in pending transactions. They are tracked because a task can end
+        # before its transaction's final result arrives.
         self._committing: set[str] = set()
 
     def only_need(self, job: Job) -> Need | None:
-        """Return the need of one task if the same need describes all remaining tasks of a job."""
+        """Return the `Need` that all remaining tasks of a job share, or None if they differ."""
         units = self._units_of(job)
         found = (units.get(task.task_id.value) for task in job.tasks)
         first = next(found, None)
         return first if all(unit is first for unit in found) else None
 
     def label_claims(self, job: Job, transaction: Transaction) -> None:
-        """Name each claim's need, so that no job takes what the master has booked for another."""
+        """Label each task in a transaction with the name of its `Need`.
+
+        The label keeps a job from taking resources that the master has set aside for another job.
+        """
         units = self._units_of(job)
         for task in (claim.task for claim in transaction.message.claims):
             unit = units.get(task.task_id.value)
@@ -120,7 +127,10 @@ class Demand:
         self._committing.update(claim.task.task_id.value for claim in transaction.message.claims)
 
     def on_result(self, job: Job, transaction: Transaction, result: CommitResult) -> None:
-        """Apply a final result. Call this before the launched tasks leave `job.tasks`."""
+        """Record a transaction's final result.
+
+        Call this before the launched tasks are removed from `job.tasks`.
+        """
         rejected, units = {each.task_id for each in result.rejections}, self._units_of(job)
         for task in (claim.task for claim in transaction.message.claims):
             task_id, agent_id = task.task_id.value, task.agent_id.value
@@ -143,13 +153,13 @@ class Demand:
             self.changed |= self._running.pop(status.task_id.value, None) is not None
 
     def is_outdated(self, view: CellView) -> bool:
-        """Return whether tasks have changed, or agents have come or gone, since `needs`."""
+        """Return whether the tasks or the number of agents changed since the last `needs` call."""
         return self.changed or len(view.agents) != self._agents
 
     def needs(
         self, jobs: Iterable[Job], view: CellView, max_needs: int, max_bytes: int
     ) -> list[Need]:
-        """Return the needs of the running tasks and of the remaining tasks of `jobs`."""
+        """Return the `Need` list for the running tasks and the remaining tasks of `jobs`."""
         self.changed, self._agents = False, len(view.agents)
         self._units = {job: self._units_of(job) for job in jobs}
         # Skip tasks on unknown agents, because a new master never reports that they have ended.
@@ -162,8 +172,8 @@ class Demand:
         units = [self._units[job].get(task.task_id.value) for task in job.tasks]
         counts = Counter(map(id, units))
         if job.gang and len(counts) > 1:
-            # Declare nothing for a gang of mixed tasks. A need has one size, and revoking for only
-            # part of a gang would kill tasks in vain.
+            # Declare no demand for a gang whose tasks differ. A `Need` has only one task size, and
+            # preempting for part of a gang would kill tasks without letting the gang start.
             return []
         distinct = {id(unit): unit for unit in units if unit is not None}
         needs = [replace(unit, count=counts[key], gang=job.gang) for key, unit in distinct.items()]

@@ -46,16 +46,16 @@ class JobLoop:
     """A queue of jobs that are placed, committed and retried until all their tasks are launched.
 
     One commit is in flight at a time, so that the scheduler does not conflict with itself. A job
-    with tasks left goes to the back of the queue. A job without room waits for the cell to change.
+    with tasks left goes to the back of the queue. A job that does not fit waits for a cell update.
 
     Attributes:
         place: Adds as many of the given tasks to the transaction as it can.
         id_prefix: Makes transaction IDs unique among the framework's scheduler instances.
         jitter: Returns a random number in [0, 1).
         on_failed: Called with a job that can never be committed, and the reason.
-        commits: The number of final results.
-        conflicts: The number of final results with a conflict.
-        demand: The needs of the waiting and launched tasks, or None if they are not tracked.
+        commits: The number of transactions that have a final result.
+        conflicts: The number of transactions that ended with a conflict.
+        demand: The demand of the waiting and launched tasks, or None if it is not tracked.
         selective: Whether `place` has ever left a job waiting although one of its tasks fit.
     """
 
@@ -150,7 +150,8 @@ class JobLoop:
         job, outlook, refusals = entry.job, view.outlook, entry.backoff.refusals
         attempt = partial(self._place, job)
         need: Need | None = None
-        # A job that preempts by precedence ignores the master's bookings.
+        # A job that preempts lower-precedence tasks ignores which resources the master has set
+        # aside for waiting work.
         if self.demand is not None and not job.preempt and (outlook.ready or outlook.blocked):
             need = self.demand.only_need(job)
         if need is None:
@@ -214,9 +215,9 @@ class JobLoop:
 
 
 def _has_room(transaction: Transaction, job: Job) -> bool:
-    """Return whether the first unplaced task fits.
+    """Return whether the job's first unplaced task fits on some agent.
 
-    For a gang, it must fit once per unplaced task.
+    For a gang, there must be room for as many copies of that task as there are unplaced tasks.
     """
     task = next(each for each in job.tasks if each.task_id.value not in transaction)
     size, agent_id = Resources.from_proto("resources", task.resources), task.agent_id.value

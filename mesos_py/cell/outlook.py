@@ -1,4 +1,4 @@
-"""The allocator's decisions about needs, which schedulers read without importing the allocator."""
+"""The allocator's decisions about waiting tasks, for schedulers to read without importing it."""
 
 from __future__ import annotations
 
@@ -8,13 +8,15 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """What the allocator has decided for a framework's unmet needs, by the name of the need.
+    """The allocator's decisions about a framework's waiting tasks, by the name of their `Need`.
 
-    A need that is in neither collection can be placed wherever there is room.
+    Tasks whose `Need` is in neither collection can be placed wherever they fit.
 
     Attributes:
-        ready: The units that are booked for a need and can start now, by agent ID.
-        blocked: The needs whose other units must wait. Claims for those would be refused.
+        ready: For each `Need`, the number of tasks that can start now on resources that are set
+            aside for them, by agent ID.
+        blocked: Each `Need` whose tasks must wait, apart from the tasks in `ready`. The master
+            would refuse to launch the waiting tasks.
     """
 
     ready: Mapping[str, Mapping[str, int]] = field(default_factory=dict)

@@ -1,8 +1,8 @@
 """Steer retries around free resources that the master will not give to this framework.
 
-The cell state shows resources that are booked for another framework, or set aside for a guarantee,
-as free. The outlook says where a declared need can start. Without an outlook, only a rejected claim
-reveals which resources are taken.
+The cell state shows resources as free even if they are set aside for another framework or for a
+guarantee. The master's `Outlook` says where declared tasks can start. Without an `Outlook`, only a
+rejected launch reveals which resources are unavailable.
 """
 
 from __future__ import annotations
@@ -19,29 +19,31 @@ from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 
 T = TypeVar("T")
 
-# Rejections that depend on the agent, so that another agent may do.
+# Rejection reasons that are specific to an agent, so a retry on another agent may succeed.
 REFUSALS: Final = frozenset({Rejection.GUARANTEE, Rejection.NOT_ALLOWED})
-# The longest pause before other agents are tried.
+# The maximum backoff before a refused task is tried on other agents.
 ELSEWHERE_S: Final = 0.05
-# The longest pause before refused agents are tried again, in case the master has booked them.
+# The maximum backoff before the same agents are tried again. By then, the master may have set their
+# resources aside for this job.
 AGAIN_S: Final = 1.0
 
 
 class Refusals:
-    """The agents that have refused claims, and how much may still be claimed on each."""
+    """The agents on which the master refused tasks, with the resources that are still usable."""
 
     def __init__(self) -> None:
         self.allowed: dict[str, Resources] = {}
         self._max_pause_s: float | None = None
 
     def record(self, commit: Commit, result: CommitResult) -> None:
-        """Record which agents refused claims in a commit's final result.
+        """Record the agents on which the master refused tasks of a transaction.
 
         On such an agent, a gang may still claim the resources of the members that preceded the
         refused member.
         """
         refused = {each.task_id for each in result.rejections if each.reason in REFUSALS}
-        # Pause for AGAIN_S only at the first refusal of each pass over the agents.
+        # Allow the longer backoff, AGAIN_S, only at the first refusal in each round of trying the
+        # agents.
         self._max_pause_s = None if not refused else ELSEWHERE_S if self.allowed else AGAIN_S
         agents = {each.agent_id for each in result.rejections if each.task_id in refused}
         self.allowed.update(dict.fromkeys(agents, EMPTY))
@@ -53,7 +55,7 @@ class Refusals:
                 self.allowed[agent_id] += Resources.from_proto("resources", task.resources)
 
     def shorten(self, pause_s: float) -> float:
-        """Return the pause to make after the latest result, given the usual backoff."""
+        """Return the backoff `pause_s`, capped if the master refused tasks in the latest result."""
         return pause_s if self._max_pause_s is None else min(pause_s, self._max_pause_s)
 
     def place_need(
@@ -63,9 +65,11 @@ class Refusals:
         attempt: Callable[[CellView], T | None],
         member: Resources = EMPTY,
     ) -> T | None:
-        """Try a placement on a need's booked agents, and then anywhere unless the need is blocked.
+        """Try to place tasks on the resources that the master has set aside for `need`.
 
-        `member` is the size of a gang's members. One claim beyond a booking would fail the gang.
+        If that fails, try all agents, unless the master has said that the tasks must wait. `member`
+        is the size of one gang member. It caps the members per agent, because one member too many
+        would get the whole gang rejected.
         """
         booked, blocked = view.outlook.ready.get(need, {}), need in view.outlook.blocked
         if booked or blocked:
@@ -75,7 +79,10 @@ class Refusals:
         return self.place(view, attempt)
 
     def place(self, view: CellView, attempt: Callable[[CellView], T | None]) -> T | None:
-        """Try a placement without the refused resources. If it fails, forget them and try again."""
+        """Try to place tasks while avoiding the resources that the master has refused.
+
+        If that fails, forget the refusals and try all resources.
+        """
         narrowed = {
             agent_id: agent._replace(free=overlap(agent.free, allowed), tasks=())
             for agent_id, allowed in self.allowed.items()
@@ -90,7 +97,7 @@ class Refusals:
 
 
 def _only_booked(view: CellView, booked: Mapping[str, int], member: Resources) -> CellView:
-    """Return the view without the free resources that lie outside a booking."""
+    """Return a view in which only the resources that are set aside in `booked` appear free."""
     agents = {agent.id: agent._replace(free=EMPTY) for agent in view}
     for agent_id in booked.keys() & agents.keys():
         free = view.agents[agent_id].free

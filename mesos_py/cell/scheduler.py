@@ -31,11 +31,12 @@ class SharedStateScheduler(Scheduler, ABC):
     """A scheduler that places jobs on the whole cluster instead of waiting for offers.
 
     Implement `place` and call `submit`. Rejected tasks are placed again, and launched tasks are
-    reported through `status_update` and reconciled after a reconnection. An override of another
-    callback of this class must call the inherited one.
+    reported through `status_update` and reconciled after a reconnection. If you override any other
+    callback of this class, call the base method.
 
-    Waiting and running tasks are declared as needs, unless the scheduler calls `request_resources`
-    itself. If `place` does not use every agent, override `need_for`.
+    This class declares its waiting and running tasks to the master as resource demand (`Need`
+    objects), unless the subclass calls `request_resources` itself. If `place` does not use every
+    agent, override `need_for`.
 
     Attributes:
         loop: The job queue, with its counts of commits and conflicts.
@@ -64,12 +65,13 @@ class SharedStateScheduler(Scheduler, ABC):
         """
 
     def need_for(self, job: Job, task: TaskInfo) -> Need | None:
-        """Describe the size of a task and where `place` would launch it, or return None.
+        """Return a `Need` with a task's size and the agents that `place` would use, or None.
 
-        Other frameworks' tasks may be killed for a declared task, so return None for one that
-        `place` might leave waiting although it fits. Called once per task. The count, role and
-        `gang` of the result are taken from the job. So is the name, unless the task has a `need`
-        label.
+        The master may preempt other frameworks' tasks to satisfy the `Need`. Return None if `place`
+        might leave the task waiting even though the task fits.
+
+        This method is called once per task. The result's count, role and `gang` are replaced with
+        the job's values. The name is replaced too, unless the task has a `need` label.
         """
         return default_need(job, task)
 
@@ -108,7 +110,8 @@ class SharedStateScheduler(Scheduler, ABC):
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         """Reconcile the launched tasks, whose agents may have died during a failover."""
         with self._lock:
-            # The driver resolves the commits that have no result yet.
+            # Skip tasks whose transaction has no result yet, because the driver resolves those
+            # transactions.
             waiting = {task.task_id.value for job in self.loop.jobs for task in job.tasks}
             launched = [
                 (task_id, agent_id)
@@ -149,7 +152,7 @@ class SharedStateScheduler(Scheduler, ABC):
         """Requeue the rejected tasks."""
         with self._lock:
             for rejection in result.rejections:
-                # Check the transaction, because a rejected claim may reuse a running task's ID.
+                # Check the transaction ID, because a rejected task may reuse a running task's ID.
                 origin = self.__claimed.get(rejection.task_id)
                 if origin is not None and origin[1] == result.transaction_id:
                     del self.__claimed[rejection.task_id]
@@ -171,17 +174,19 @@ class SharedStateScheduler(Scheduler, ABC):
         if demand is None or not demand.is_outdated(view):
             return
         if wants.needs != self.__declared:
-            # The subclass declares its own needs.
+            # The subclass has called `request_resources`, so stop declaring demand automatically.
             self.loop.demand = None
         elif self.loop.selective and type(self).need_for is SharedStateScheduler.need_for:
-            # `place` follows rules that the needs do not describe.
+            # `place` left a task waiting although it fit, so the default `need_for` is inaccurate.
+            # Withdraw the demand, or the master could preempt tasks in vain.
             self.loop.demand = None
             driver.request_resources([])
         elif now_s < self.__restate_s:
             driver.recheck_cell(self.__restate_s - now_s)
         else:
             self.__restate_s = now_s + RESTATE_S
-            # Work reported through `state_waiting` counts towards the same limits.
+            # Work reported through `state_waiting` counts towards the master's limits on the number
+            # and size of requests.
             count = MAX_NEEDS - len(wants.waiting)
             size = MAX_BYTES - Call.Request(requests=wants.waiting).ByteSize()
             driver.request_resources(demand.needs(self.loop.jobs, view, count, size))

@@ -128,7 +128,8 @@ class Transaction:
     def fit(self, task: TaskInfo, agent: CellAgent) -> TaskInfo | None:
         """Return the task as it can be launched on an agent, or None if it does not fit.
 
-        A task of an unreserved size gets the role's reservations first; the result is then a copy.
+        A task that asks for unreserved resources uses the role's reservations first. The result is
+        then a copy of the task that names the reserved resources.
         """
         wanted, available = Resources.from_proto("resources", task.resources), self.available(agent)
         if wanted.has_reserved or not available.has_reserved:

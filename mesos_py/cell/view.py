@@ -56,7 +56,7 @@ class CellAgent(NamedTuple):
         unavailability: The agent's maintenance window, if any.
         free: Resources that no task holds, including those on offer to other frameworks. See
             also `CellView.gpu_surplus_only`.
-        version: Increases with every claim on the agent, but not when resources are released.
+        version: Increases with every launch on the agent, but not when resources are released.
         tasks: The tasks on the agent, if requested with `watch_cell(tasks=True)`.
         network: The latest network usage that the agent reported, or None if it reports none.
         drain_deadline_s: The Unix time at which a drain kills the agent's tasks, or None unless
@@ -92,15 +92,15 @@ class CellView:
 
     Attributes:
         agents: The agents by ID.
-        epoch: Identifies the master's leader term. Commits based on an older one are rejected.
+        epoch: Identifies the master's leader term. Commits based on an older term are rejected.
         revision: Increases with every change that this scheduler receives.
         max_claims: The maximum number of tasks in one transaction.
         max_precedence: The highest precedence allowed in each of the framework's roles.
         has_tasks: Whether `CellAgent.tasks` is filled in.
         outlook: Which of this framework's declared needs can start on booked resources, and which
             must wait. It is empty if the master or its allocator does not book resources.
-        gpu_surplus_only: Whether the framework may use agents with GPUs only beyond what their
-            free GPUs keep. `CellAgent.free` then excludes that part. See `uses_gpu_surplus`.
+        gpu_surplus_only: Whether the framework may use agents with GPUs only beyond the part that
+            is kept for free GPUs. `CellAgent.free` then excludes that part. See `uses_gpu_surplus`.
     """
 
     agents: Mapping[str, CellAgent]
@@ -116,9 +116,10 @@ class CellView:
         return iter(self.agents.values())
 
     def is_surplus(self, agent: CellAgent) -> bool:
-        """Return whether the framework may use only the surplus of an agent with GPUs.
+        """Return whether the framework may use only the spare CPUs and memory of a GPU agent.
 
-        Prefer other agents, and do not wait for this one: it has no surplus while it is idle.
+        Prefer other agents, and do not wait for such an agent to become idle. An idle agent keeps
+        all its CPUs and memory for its free GPUs.
         """
         return self.gpu_surplus_only and "gpus" in agent.total.plain.scalars
 
@@ -192,7 +193,7 @@ class Replica:
         self.ready = not update.incomplete
 
     def apply_rows(self, update: cell.Update) -> None:
-        """Apply the free resources, versions and tasks of known agents, and the outlook."""
+        """Update the `Outlook`, and the free resources, versions and tasks of known agents."""
         if update.HasField("outlook"):
             self._outlook = _read_outlook(update.outlook)
         tasks: dict[int, list[CellTask]] = {}

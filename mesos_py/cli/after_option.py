@@ -1,4 +1,4 @@
-"""The `--after` option of the commands that make a submission."""
+"""The `--after` option, which makes a submitted batch job wait for other submissions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def after_option(verb: str = "Start") -> Callable[[F], F]:
-    """Return the option, whose help begins with `verb`."""
+    """Return the `--after` option. Its help text begins with `verb`."""
     return click.option(
         "--after",
         multiple=True,

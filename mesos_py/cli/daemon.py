@@ -26,13 +26,17 @@ _SQLITE_ACCESS: Final = ("SQLITE_CANTOPEN", "SQLITE_IOERR", "SQLITE_READONLY", "
 
 @contextlib.contextmanager
 def unattended() -> Iterator[None]:
-    """Survive SIGHUP and a blocked log, and let a supervisor retry temporary start-up errors."""
+    """Run a daemon with SIGHUP ignored and with non-blocking logging.
+
+    Temporary start-up errors become Unavailable, so that a supervisor such as systemd retries.
+    """
     before = signal.signal(signal.SIGHUP, lambda *_: log.info("ignoring SIGHUP; stop with SIGTERM"))
     try:
         with logs.never_blocking():
             yield
     except InvalidValue as error:
-        # InvalidValue exits with code 2, after which the systemd units do not restart.
+        # Convert temporary errors, because InvalidValue exits with code 2 and systemd would not
+        # restart the daemon.
         if any(map(_is_temporary, _causes(error))):
             raise Unavailable(error.message) from error
         raise
@@ -42,7 +46,10 @@ def unattended() -> Iterator[None]:
 
 @contextlib.contextmanager
 def files_may_appear() -> Iterator[None]:
-    """Let a supervisor retry if a file is missing or unreadable, as before its disk is mounted."""
+    """Raise Unavailable for a missing or unreadable file, so that a supervisor retries.
+
+    At boot, the file's disk may not be mounted yet.
+    """
     try:
         yield
     except InvalidValue as error:
@@ -52,10 +59,13 @@ def files_may_appear() -> Iterator[None]:
 
 
 class BootCommand(MesosCommand):
-    """The command of a daemon that starts at boot, and exits with 1 for an inaccessible file."""
+    """The command of a daemon that starts at boot.
+
+    An inaccessible file gives exit code 1, so that systemd restarts the daemon.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        # Parsing already reads the file:// values of Mesos flags.
+        # Parsing can hit a missing file too, because it reads flag values of the form file://PATH.
         with files_may_appear():
             return super().parse_args(ctx, args)
 
@@ -80,6 +90,6 @@ def _is_inaccessible(error: BaseException) -> bool:
     if error.filename is None:
         return False
     if isinstance(error, FileExistsError):
-        # mkdir also fails like this on a symbolic link to a disk that is not mounted yet.
+        # mkdir also raises FileExistsError for a symbolic link to a disk that is not mounted yet.
         return not Path(error.filename).exists()
     return error.errno not in _WRONG_PATH

@@ -1,4 +1,4 @@
-"""The hard limit of a command's `--timeout`, which holds even if its peers or its output block."""
+"""Enforce a command's `--timeout`, even if a network call or a write to stdout blocks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ import click
 
 from mesos_py.base.exit_codes import Exit
 
-# The time for an orderly exit, after which the process is ended.
+# How long the process gets to exit cleanly after the timeout, before it is terminated.
 GRACE_S: Final = 5.0
 # The longest timeout, because much larger values overflow the timers.
 _MAX_S: Final = 1e8
 
 
 class _Expired(BaseException):
-    """Not an Exception, so that no retry loop swallows it."""
+    """The deadline has passed. This is a BaseException, so that retry loops do not catch it."""
 
 
 class Deadline:
@@ -74,7 +74,8 @@ class Deadline:
             raise click.exceptions.Exit(Exit.TIMED_OUT) from None
 
     def _enforce(self) -> None:
-        # Separate waits, so that a process that was suspended still gets its grace period.
+        # Wait in separate steps, so that a process that was suspended past its deadline still gets
+        # its grace period.
         wait = self._done.wait
         if not (wait(self.left_s()) or wait(self._grace_s) or wait(self._extra_s)):
             os._exit(Exit.TIMED_OUT)

@@ -74,9 +74,10 @@ def task(
 
 
 def framework_tasks(client: OperatorClient, text: str | None, query: TaskQuery) -> list[Task]:
-    """Return a framework's tasks from the master's memory, and restrict `query` to it.
+    """Return a framework's tasks from the master's memory, and set `query.framework`.
 
-    A name stands for every framework that has had it. Raises NotFound if nothing knows `text`.
+    If `text` is a name, it matches every framework that has had the name. Raises NotFound if
+    neither the master nor the task history knows the framework.
     """
     if not text:
         return client.tasks(search=query.search)
@@ -94,7 +95,11 @@ def framework_tasks(client: OperatorClient, text: str | None, query: TaskQuery) 
 
 
 def task_or_ended(client: OperatorClient, text: str, framework_text: str | None) -> Task:
-    """Find a task like `task`, and in the history unless a recent one has that id or name."""
+    """Find a task like `task`, but also search the task history.
+
+    The history is skipped if the master has a matching live task, or an ended task with exactly
+    this id or name.
+    """
     with contextlib.suppress(NotFound, Conflict):
         recent = task(client, text, framework_text)
         if not is_terminal(recent.state) or text in (recent.task_id.value, recent.name):
@@ -144,8 +149,8 @@ def agent_entry(
 ) -> Response.GetAgents.Agent:
     """Find an agent by host name or id, preferring agents that are not marked gone.
 
-    A reinstalled host has an old and a new agent. Its name means the one that is connected, or
-    with `connected=False` the one that is not.
+    A reinstalled host has an old and a new agent. The host name selects the connected agent, or the
+    disconnected agent if `connected` is false.
     """
     candidates = client.agents(search=text)
     available = [each for each in candidates if each.state != "gone"]

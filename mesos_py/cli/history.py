@@ -1,4 +1,4 @@
-"""Reading of the master's task history for commands."""
+"""Read the master's task history for CLI commands."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def read(client: OperatorClient, query: history_pb2.TaskQuery, limit: int) -> hi
 
 
 def report(command: str, coverage: history_pb2.Coverage) -> None:
-    """Print a result's gaps and notes on stderr."""
+    """Print a history query's notes and missing-data warnings on stderr."""
     for label, texts in (("incomplete", coverage.gaps), ("note", coverage.notes)):
         for text in dict.fromkeys(texts):
             click.echo(f"mesos-py {command}: {label}: {printable(text)}", err=True)

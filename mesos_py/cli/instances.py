@@ -1,4 +1,4 @@
-"""Resolution of a job's name and an index to the task of one instance."""
+"""Find the task of a job's instance, given the job name and the instance index."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def task_or_instance(
         return find.task(client, text, framework, prefer_live=True)
     except Conflict as ambiguous:
         ids: Any = ambiguous.fields.get("ids", ())
-        # Look for a job only if the IDs look like a job's, because a lookup starts the job
-        # scheduler.
+        # Look up a job only if the matching task IDs start with its name, because a lookup starts
+        # the job scheduler.
         if not all(each.startswith(f"{text.replace('/', '_')}.") for each in ids):
             raise
         try:
@@ -50,9 +50,13 @@ def task_of(client: OperatorClient, job: _Json, index: int | None) -> Task:
 
 
 def choose(job: _Json, index: int | None) -> _Json:
-    """Select a task from a job's status. Raises Conflict, which lists the choices."""
+    """Select the task of instance `index` from a job's status.
+
+    Raises Conflict, listing the choices, unless exactly one instance matches.
+    """
     name = job["name"]
-    # During an update, an instance has two tasks. The preferred task sorts last, so it wins.
+    # During a rolling update, an instance can have two tasks. The preferred task sorts last, so it
+    # overwrites the other task in the dict.
     best = {(each["run"], each["index"]): each for each in sorted(job["tasks"], key=_preference)}
     rows = [best[key] for key in sorted(best)]
     if not rows:

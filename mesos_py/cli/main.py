@@ -202,17 +202,20 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
     code = run(args)
-    # Collection is still paused after --help or --version.
+    # Garbage collection is still paused after --help or --version.
     process.resume_gc()
     sys.exit(code)
 
 
 def script() -> NoReturn:
-    """Run the `mesos-py` script, which can exit faster because no caller awaits SystemExit."""
+    """Run `main` as the `mesos-py` console script.
+
+    No caller needs to catch SystemExit here, so frequent commands can skip interpreter shutdown.
+    """
     try:
         main()
     except SystemExit as ended:
-        # Use the fast exit only without other threads, because it does not wait for them.
+        # Use `exit_now` only if no other non-daemon thread runs, because it does not join threads.
         is_alone = sum(not each.daemon for each in threading.enumerate()) == 1
         if group.is_frequent and is_alone and isinstance(ended.code, int):
             process.exit_now(ended.code)

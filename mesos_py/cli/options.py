@@ -91,7 +91,7 @@ def master_option_with(fallback: str) -> Callable[[F], F]:
 
 
 def master_option(function: F) -> F:
-    """Add --master to a command. Its value is None if nothing names a master."""
+    """Add --master to a command. Its value is None if no master is configured."""
     return master_option_with(master_address.DEFAULT_MASTER)(function)
 
 

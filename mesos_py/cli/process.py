@@ -15,9 +15,9 @@ def pause_gc() -> None:
 
 
 def resume_gc() -> None:
-    """Undo `pause_gc`. Call this after the imports, and before any work that can last long.
+    """Undo `pause_gc`. Call this after the imports, and before any long-running work.
 
-    Freezing first excludes the imported modules from all collections, including the one at exit.
+    `gc.freeze` excludes the imported modules from all collections, including the one at exit.
     """
     if not gc.isenabled():
         gc.freeze()

@@ -1,7 +1,7 @@
 """Notes on stderr about advance reservations that will not work as booked.
 
-The notes are advice. A master without reservations, or a caller who may not list them or the
-agents, gets no note and no error.
+The notes are only advice. They are silently omitted if the master does not support reservations, or
+if the caller may not list reservations or agents.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _MAX_NAMED: Final = 3
 
 @contextlib.contextmanager
 def noting_short(client: OperatorClient) -> Iterator[None]:
-    """Print a note for each advance reservation whose shortfall grows during the `with` block."""
+    """Print a note for each advance reservation that lacks more resources after the block."""
     before = {each.reservation.name: each.missing for each in _listed(client)}
     yield
     for status in _listed(client) if before else ():
@@ -39,7 +39,7 @@ def noting_short(client: OperatorClient) -> Iterator[None]:
 
 
 def note_gpu_hosts(client: OperatorClient, name: str, hosts: Collection[str]) -> None:
-    """Print a note if hosts that are booked whole have GPUs."""
+    """Print a note if an advance reservation of whole hosts includes hosts with GPUs."""
     with_gpus: set[str] = set()
     with contextlib.suppress(MesosPyError):
         for agent in client.agents():

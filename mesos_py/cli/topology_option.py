@@ -26,12 +26,15 @@ _PREFER_SAME: Final = click.option(
 
 
 def topology_options(command: F) -> F:
-    """Add both options to a command."""
+    """Add --same and --prefer-same to a command."""
     return _SAME(_PREFER_SAME(command))
 
 
 def same_of(options: Mapping[str, Any], *, is_gang: bool = True) -> tuple[str, bool]:
-    """Return the attribute, or "", and whether it is only preferred. Raises InvalidValue."""
+    """Return the attribute of --same or --prefer-same, and whether --prefer-same was used.
+
+    The attribute is "" without either option. Raises InvalidValue.
+    """
     from mesos_py.config import fields
 
     same, preferred = map(options.get, TOPOLOGY_OPTIONS)

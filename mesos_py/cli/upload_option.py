@@ -53,9 +53,9 @@ def uploaded(
     quiet: bool = False,
     durable: bool = False,
 ) -> Iterator[list[str]]:
-    """Send the options' files, and yield the URIs, none or one, that are valid in the block.
+    """Upload `paths`, and yield a list with the upload's URI, or an empty list without paths.
 
-    Raises MesosPyError.
+    The URI is valid inside the `with` block. Raises MesosPyError.
     """
     if not paths:
         if exclude:

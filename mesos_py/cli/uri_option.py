@@ -1,4 +1,4 @@
-"""The `--uri` option, which names a file for the fetcher."""
+"""The `--uri` option, which names a file that the agent downloads into the task's sandbox."""
 
 from __future__ import annotations
 

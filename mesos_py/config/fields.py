@@ -66,7 +66,7 @@ def text(where: str, value: object) -> str:
 
 
 def is_name(value: object) -> bool:
-    """Return whether `name` accepts a value."""
+    """Return whether the `name` validator accepts a value."""
     return type(value) is str and value.strip() == value != "" and not _CONTROL.search(value)
 
 
@@ -110,7 +110,10 @@ def items(where: str, value: object, limit: int, item: Callable[[str, object], T
 def table(
     where: str, value: object, keys: tuple[str, ...] | None = None, prefix: str | None = None
 ) -> dict[str, Any]:
-    """Validate a table and, if `keys` is given, refuse other keys and show their values."""
+    """Validate a TOML table.
+
+    If `keys` is given, any other key is an error, and the error message includes that key's value.
+    """
     if not isinstance(value, dict):
         example = f", such as {{ {keys[0]} = ... }}" if keys and prefix is None else ""
         raise InvalidValue(where, value, f"must be a table of keys and values{example}")

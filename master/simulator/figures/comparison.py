@@ -17,7 +17,11 @@ _KINDS: Final = {
 
 
 class Comparison(NamedTuple):
-    """An expected result beside the measured one. A check validates only the simulator."""
+    """An expected result and the result that the simulator measured.
+
+    The kinds "value" and "trend" compare with a paper. The kind "check" compares with a result that
+    follows from the inputs, and so validates only the simulator.
+    """
 
     kind: Literal["value", "trend", "check"]
     subject: str
@@ -26,7 +30,7 @@ class Comparison(NamedTuple):
     verdict: Literal["reproduced", "better", "worse", "not comparable", "agrees", "differs"]
 
     def row(self, figure: str) -> Json:
-        """Return the JSON form, whose `reproduced` key is true for a match of any kind."""
+        """Return the comparison as JSON. The `reproduced` key is true if the results match."""
         matches = self.verdict in ("reproduced", "agrees")
         return {"figure": figure, **self._asdict(), "reproduced": matches}
 
@@ -38,7 +42,7 @@ def published_value(
     *,
     higher_is_better: bool = False,
 ) -> Comparison:
-    """Compare with a published number, or with the nearest point of a published range."""
+    """Compare a measurement with a published number, or the nearest point of a published range."""
     low, high = published if isinstance(published, tuple) else (published, published)
     texts = subject, f"{low:g}" if low == high else f"{low:g} to {high:g}", f"{measured:.3g}"
     if (1 - TOLERANCE) * low <= measured <= (1 + TOLERANCE) * high:
@@ -48,22 +52,22 @@ def published_value(
 
 
 def not_comparable(subject: str, published: str, measured: float) -> Comparison:
-    """Report a number that depends on inputs which differ from the paper's, without judging it."""
+    """Report a measurement without a verdict, because its inputs differ from the paper's."""
     return Comparison("value", subject, published, f"{measured:.3g}", "not comparable")
 
 
 def trend(subject: str, published: str, measured: str, agrees: bool) -> Comparison:
-    """Compare with a published statement that has no number."""
+    """Compare a measurement with a qualitative statement in a paper."""
     return Comparison("trend", subject, published, measured, "agrees" if agrees else "differs")
 
 
 def unchanged(subject: str, ratio: float, tolerance: float) -> Comparison:
-    """Compare a ratio with a published statement that two results are alike."""
+    """Check that the ratio of two results is near 1, where a paper says that they are alike."""
     return trend(subject, f"1 ± {tolerance:.0%}", f"{ratio:.3g}", abs(ratio - 1) <= tolerance)
 
 
 def check(subject: str, expected: str, measured: str, agrees: bool) -> Comparison:
-    """Compare with a result that follows from the simulator's inputs."""
+    """Compare a measurement with a result that follows from the simulator's inputs."""
     return Comparison("check", subject, expected, measured, "agrees" if agrees else "differs")
 
 

@@ -59,7 +59,7 @@ def _saturation_bounds(curve: Mapping[float, Json]) -> tuple[float, float]:
 
 
 def _bracket(subject: str, expected: float, curve: Mapping[float, Json]) -> Comparison:
-    """Check a saturation point against the runs on either side, allowing 10%."""
+    """Check that the expected saturation point lies between the measured bounds, within 10%."""
     low, high = _saturation_bounds(curve)
     within = high < float("inf") and 0.9 * low <= expected <= 1.1 * high
     return check(subject, f"{expected:.3g}", f"{low:g} to {high:g}", within)
@@ -182,7 +182,8 @@ def _three_schedulers(curves: Curves) -> Iterator[Comparison]:
 
 
 def _slow_service(curves: Curves) -> Iterator[Comparison]:
-    # The level of conflicts depends on the assumed cell size and on the paper's constraints.
+    # These results are not comparable with the paper's. The conflict rate depends on the cell size,
+    # which is assumed here, and on the paper's placement constraints.
     service = curves["B"][10]["schedulers"]["service"]
     yield not_comparable("B: conflict fraction at 10 s", "1", service["conflict_fraction"])
     extra = service["busyness"] / max(service["busyness_without_conflicts"], 1e-9) - 1

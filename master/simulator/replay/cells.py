@@ -1,4 +1,4 @@
-"""Parsing of the values in a table's row, in the forms that spreadsheets and schedulers write."""
+"""Parse the cells of a trace row, in the formats that spreadsheets and schedulers write."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ class Dialect:
 
 
 class Cells:
-    """The cells of one row by field. The parsers raise InvalidValue naming the line and field."""
+    """The cells of one trace row, by job field.
+
+    The parsing methods raise InvalidValue, which names the line and the field.
+    """
 
     def __init__(self, where: str, cells: dict[str, str], dialect: Dialect) -> None:
         self.where = where
@@ -55,7 +58,10 @@ class Cells:
         return InvalidValue(f"{self.where}: {field}", self.raw(field), reason)
 
     def text(self, field: str) -> str:
-        """Return a value with a decimal point, or an empty string if it is marked as unknown."""
+        """Return a cell's text, or "" if the cell is marked as unknown.
+
+        A decimal comma is converted to a decimal point.
+        """
         text = self.raw(field)
         if self._dialect.decimal_comma:
             if _GROUPED.fullmatch(text):
@@ -85,7 +91,7 @@ class Cells:
         return float(text) if factor == 1 else round(float(text) * factor, 6)
 
     def size(self, field: str) -> float:
-        """Return megabytes."""
+        """Parse a memory or disk size, and return it in megabytes."""
         text = self.text(field)
         if not text or _NUMBER.fullmatch(text):
             return self.number(field, 0)

@@ -150,7 +150,7 @@ def command(
             each.name: job_player.play(jobs, each, advance)
             if scheduler == "jobs"
             else Outcome(queue_player.play(jobs, each, advance))
-            # The baseline is last, so that an invalid plan or flag fails at once.
+            # Replay the baseline scenario last, so that an invalid plan or flag fails at once.
             for each in reversed(scenarios)
         }
     runs = {"recorded": summary.recorded_starts(jobs)}
@@ -181,7 +181,7 @@ def command(
 
 
 def _check_report(path: Path, trace: Path) -> None:
-    """Fail before the replay, which can take minutes, if its report cannot be written."""
+    """Check that the HTML report can be written, before spending minutes on the replay."""
     if importlib.util.find_spec("matplotlib") is None:
         raise MesosPyError("--html needs matplotlib: pip install 'mesos-py[plot]'")
     if not path.exists():
@@ -211,7 +211,10 @@ def _facts(trace: Trace, baseline: Scenario, options: dict[str, Any]) -> dict[st
 
 
 def _scheduler(trace: Trace, scenarios: Sequence[Scenario], options: dict[str, Any]) -> str:
-    """Return "jobs" or "queue". Without --scheduler, note why the queue model is needed."""
+    """Choose the real job scheduler ("jobs") or the simplified queue model ("queue").
+
+    If the queue model is chosen automatically, add the reason to the trace's notes.
+    """
     from master.simulator.replay import job_player, queue_player
 
     chosen, obstacle = options["scheduler"], ""
@@ -232,7 +235,7 @@ def _scheduler(trace: Trace, scenarios: Sequence[Scenario], options: dict[str, A
 
 
 def _reject_job_settings(trace: Trace, options: dict[str, Any], reason: str) -> None:
-    """Raise InvalidValue for the first setting that the queue model would ignore."""
+    """Raise InvalidValue for the first setting that `--scheduler queue` would ignore."""
     if options["master_flag"]:
         raise InvalidValue("--master-flag", options["master_flag"][0], reason)
     for name in ("reservation", "maintenance"):
@@ -268,7 +271,8 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
         raise InvalidValue("--agent-resources", text, "must be scalars, such as cpus:16;mem:65536")
     sizes = options["agents"]
     if not sizes and trace.cpus:
-        # One-CPU tasks fit anywhere, so more agents would only slow down the replay.
+        # Default to one agent with all CPUs. One-CPU tasks fit anywhere, so more agents would only
+        # slow down the replay.
         each = Resources.of(cpus=trace.cpus) if text is None else each
         sizes = [agents_with(trace.cpus, each)]
         trace.notes[f"took the cluster size of {trace.cpus} CPUs from the header"] = 0

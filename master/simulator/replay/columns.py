@@ -1,4 +1,4 @@
-"""The choice of the column that each field of a job is read from."""
+"""Map the columns of a trace file to the fields of a job."""
 
 from __future__ import annotations
 
@@ -49,14 +49,18 @@ def parse_choices(items: Sequence[str]) -> Names:
 
 
 def header_keys(chosen: Names, *known: Names) -> set[str]:
-    """Return the keys by which a header is recognized."""
+    """Return the normalized column names that identify a line as the header."""
     names = [*chosen.values(), *(n for each in known for n in " ".join(each.values()).split())]
     keys = {key_of(form) for name in names for form in (name, _split_factor(name)[0])}
     return {key for key in keys if key and not key.isdecimal()}
 
 
 def select(table: Table, known: Names, chosen: Names) -> dict[str, Source]:
-    """Return each field's column: the chosen one, or the first known one. Raises InvalidValue."""
+    """Return the column of each job field. Raises InvalidValue.
+
+    A column in `chosen`, from --column, takes precedence. Otherwise the first name in `known` that
+    the table has is used.
+    """
     sources = {field: _chosen(table, field, name) for field, name in chosen.items() if name}
     taken = {source.position for source in sources.values()}
     for field, names in known.items():
@@ -66,7 +70,8 @@ def select(table: Table, known: Names, chosen: Names) -> dict[str, Source]:
         if field in chosen or sources.keys() & rivals:
             continue
         found = next(filter(None, (_named(table, name) for name in names.split())), None)
-        # One column can be both the number of nodes and an amount.
+        # A column normally supplies one field, but the node count may also supply a resource
+        # amount.
         if found and (found.position not in taken or found == sources.get("nodes")):
             sources[field] = found
     for fields in (("submit", "start"), ("duration", "end"), ("cpus", "gpus", "processors")):
@@ -80,7 +85,7 @@ def select(table: Table, known: Names, chosen: Names) -> dict[str, Source]:
 
 
 def note_columns(table: Table, sources: Mapping[str, Source], notes: Counter[str]) -> None:
-    """Note the columns that were read under another name, and those that were not read."""
+    """Add notes that list the ignored columns, and columns whose names differ from their fields."""
     if not table.has_header:
         return
     read = [(field, table.first[source.position]) for field, source in sources.items()]

@@ -12,7 +12,8 @@ from master.simulator.replay.row_jobs import add_jobs
 from master.simulator.replay.trace import Trace
 from mesos_py.errors import InvalidValue
 
-# Our names, followed by those of Alibaba's, Batsim's, Helios's and Philly's traces.
+# The accepted column names for each field: mesos-py's own name, and then the names in the Alibaba,
+# Batsim, Helios and Philly traces.
 NAMES: Final = {
     "submit": "submit submit_time submitted_time submission_time creation_time arrival_time",
     "start": "start start_time starting_time scheduled_time",
@@ -55,7 +56,7 @@ def _job_rows(
     needed = min(sources[f].position for f in (*AMOUNTS, "processors") if f in sources)
     for where, cells in table.rows(notes):
         if len(cells) == 1 and not cells[0][0].isdigit():
-            # A footer such as "(12 rows)", or a ruler.
+            # Skip a footer such as "(12 rows)", or a line of dashes.
             notes["skipped lines without a delimiter"] += 1
             continue
         if len(cells) <= needed or (table.has_header and any(cells[width:])):

@@ -1,4 +1,4 @@
-"""Splitting of delimited text into rows, with the titles and comments that exports have."""
+"""Split delimited text into rows, skipping the title and comment lines of exported files."""
 
 from __future__ import annotations
 
@@ -21,13 +21,18 @@ _NAMED_DELIMITER: Final = re.compile(r'"?sep=([,;\t|])"?\n', re.IGNORECASE)
 
 
 def key_of(name: str) -> str:
-    """Return a column name without its case and word separators."""
+    """Normalize a column name by lowercasing it and removing word separators."""
     return re.sub(r"[\s_-]", "", name.lower())
 
 
 @dataclass(frozen=True)
 class Table:
-    """A delimited file. `first` holds the cells of line `number`, the header or the first row."""
+    """A delimited text file, such as CSV.
+
+    Attributes:
+        number: The line number of the header, or of the first row if there is no header.
+        first: The cells of that line.
+    """
 
     name: str
     text: str
@@ -45,7 +50,10 @@ class Table:
         return [key_of(cell) if self.has_header else "" for cell in self.first]
 
     def rows(self, notes: Counter[str], *, raw: bool = False) -> Iterator[tuple[str, list[str]]]:
-        """Yield the position and cells of each row. With `raw`, quotes may be ordinary text."""
+        """Yield each row's location, for error messages, and its cells.
+
+        With `raw`, quotation marks are ordinary text unless the header contains one.
+        """
         lines = enumerate(io.StringIO(self.text), start=1)
         for _, line in islice(lines, self.number - 1):
             if line.strip(f"{_DELIMITERS} \n") and not _NAMED_DELIMITER.match(line):
@@ -70,8 +78,8 @@ class Table:
     def _is_comment(self, line: str) -> bool:
         if not line.lstrip().startswith(_COMMENTS):
             return False
-        # A row with all its cells is data if it starts with an ID such as #12. That cannot be the
-        # case if the first column is the submit time.
+        # A line with a full set of cells may be a data row that starts with an ID such as #12. If
+        # the first column is the submit time, the line can only be a comment.
         is_full = line.count(self.delimiter) >= len(self.first) - 1
         return not is_full or line.startswith(("# ", "// ")) or self.keys[0].startswith("submi")
 
@@ -82,7 +90,7 @@ class Table:
                 yield following
 
         reader = csv.reader(lines(), delimiter=self.delimiter, skipinitialspace=True, strict=True)
-        # Lists of allocated nodes can exceed the default limit.
+        # A cell that lists a job's nodes can exceed the csv module's default field size limit.
         limit = csv.field_size_limit(len(self.text))
         try:
             return next(reader)
@@ -93,7 +101,7 @@ class Table:
 
 
 def find_table(name: str, text: str, known: Collection[str]) -> Table:
-    """Find the header, which is the first line with the most `known` column keys."""
+    """Detect the delimiter and the header, which is the first line with the most `known` names."""
     named = _NAMED_DELIMITER.match(text)
     found = []
     for number, line in enumerate(text.split("\n", HEADER_LINES)[:HEADER_LINES], start=1):
@@ -116,8 +124,8 @@ def find_table(name: str, text: str, known: Collection[str]) -> Table:
     # Rows may leave out their last cells, so the table may start above its widest row.
     rows = [t for (_, plain, n), t in found if plain and n > 2 and t.delimiter == best.delimiter]
     rows = rows or [best]
-    # The first row with a number is a job. The header is the fullest line above that row, because a
-    # title fills fewer cells.
+    # The first row with a number is a job. The header is the line above that row with the most
+    # non-empty cells, because a title fills fewer cells.
     above = list(takewhile(lambda t: not any(cell[:1].isdigit() for cell in t.first), rows))
     if not above:
         return rows[0]

@@ -1,4 +1,4 @@
-"""Loading of a trace file, and detection of its format."""
+"""Load a trace file and detect its format."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from mesos_py.errors import InvalidValue
 MAX_BYTES: Final = 256 * 1024 * 1024
 _DETECT_CHARS: Final = 64 * 1024
 _WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
-# What sacct prints without -P. It truncates values, so it is recognized only to say so.
+# Matches the column-aligned output of `sacct` without -P. That format truncates values, so it is
+# detected only to reject it with a helpful error.
 _ALIGNED_SACCT: Final = re.compile(r"\bJobID\b.*\n-+ -|\AJobID  +\w")
 
 
@@ -63,7 +64,8 @@ def _read(path: Path) -> str:
     if len(data) > MAX_BYTES:
         raise InvalidValue("TRACE", str(path), f"has more than {MAX_BYTES} bytes of text")
     if not data.startswith(_WIDE_MARKS):
-        # Job names and comments come in any encoding. Escapes keep different roles apart.
+        # Job names and comments can have any encoding. Escape invalid bytes instead of replacing
+        # them, so that different role names stay distinct.
         data = data.decode(errors="backslashreplace").encode()
     return decode_text("TRACE", data, source=str(path))
 

@@ -40,7 +40,8 @@ from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
 from mesos_py.v1.scheduler_pb2 import Calls, Event
 
-# A Monday at 00:00 UTC, which matters to the intervals of a plan.
+# The replay starts on a Monday at 00:00 UTC. The time matters because a resource plan can vary by
+# weekday and time of day.
 START_WALL_S: Final = 1_704_067_200.0
 _MIN_PORTS: Final = 1000
 _MAX_PORTS: Final = 60_000
@@ -61,7 +62,7 @@ class Round(Protocol):
 
 
 class JobService(Protocol):
-    """The job scheduler, which the master's packages may not import."""
+    """The interface of the job scheduler, which the master's packages must not import directly."""
 
     def max_instances(self, *, gang: bool, service: bool) -> int: ...
 
@@ -85,7 +86,7 @@ def job_service(clock: Clock) -> JobService:
 
 
 def _with_ports(each: Resources) -> Resources:
-    """Add a port for each gang that could have its leader on the agent.
+    """Add ports to an agent's resources: one for each gang leader that could run there.
 
     The range is kept small, because extra ports slow down the replay.
     """
@@ -94,7 +95,7 @@ def _with_ports(each: Resources) -> Resources:
 
 
 def _with_minimums(each: Resources) -> Resources:
-    """Add plenty of CPUs or memory if the scenario ignores them, since every task takes some."""
+    """Give an agent ample CPUs or memory if the scenario omits them, as every task needs both."""
     return each + multiple(MINIMUM.only(lambda name: name not in each.scalars), 1_000_000)
 
 
@@ -115,7 +116,7 @@ class Launch(NamedTuple):
 
 
 class Workload(Protocol):
-    """The programs that the tasks run."""
+    """The simulated task processes, which the simulated agents start, pause and stop."""
 
     def launched(self, launch: Launch, task: pb.TaskInfo) -> None:
         """Handle a task that has started."""
@@ -124,7 +125,10 @@ class Workload(Protocol):
         """Stop a task. Return False if it has ended, or is about to end by itself."""
 
     def pause(self, task_id: str, lease_s: float) -> pb.TaskPause | None:
-        """Pause a task, or resume it if `lease_s` is 0. Return its state, or None if it ended."""
+        """Pause a task, or resume the task if `lease_s` is 0.
+
+        Returns the task's pause state, or None if the task has ended.
+        """
 
     def lose(self, link: int) -> None:
         """Stop the tasks of an agent that has shut down."""
@@ -149,7 +153,9 @@ class _Alarm:
 
 
 class JobCluster:
-    """The cluster of a scenario. It is also the master's outbox and the job scheduler's clock.
+    """The simulated cluster of a scenario.
+
+    This object also receives the master's outgoing messages, and is the job scheduler's clock.
 
     Raises InvalidValue if the scenario's flags conflict, or its plan does not fit the agents.
     """
@@ -158,12 +164,13 @@ class JobCluster:
         self._loop, self._scenario, self._workload = loop, scenario, workload
         self._numbers = itertools.count(1)
         self._agent_ids: dict[int, str] = {}
-        # The number of the latest PAUSE_TASK of each task that is paused.
+        # The sequence number of the latest PAUSE_TASK message for each paused task.
         self._sequences: dict[str, int] = {}
         # Maps from the job scheduler's stream numbers to the master's link numbers, and back.
         self._links: dict[int, int] = {}
         self._streams: dict[int, int] = {}
-        # Neither core may be called while the master runs, so the master's output waits here.
+        # Queue the master's output, because neither the master nor the job scheduler may be called
+        # while a call to the master is in progress.
         self._events: dict[int, list[Event]] = {}
         self._closed: dict[int, str] = {}
         self._pending: deque[Callable[[], None]] = deque()
@@ -196,7 +203,7 @@ class JobCluster:
         options = replace(options, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S, max_completed_tasks=0)
         info, ids = pb.MasterInfo(id="simulated"), MasterIds("sim", self._uuid)
         core = Master(options, info, ids, self, make_allocator(flags, {}))
-        # GUARANTEE events only inform, and are costly to compute.
+        # GUARANTEE events are only informational, and are costly to compute.
         core.cluster.guarantees.muted = True
         return core
 
@@ -277,7 +284,7 @@ class JobCluster:
         self._master_alarm.set(self._loop.now_s)
 
     def end_lease(self, launch: Launch) -> None:
-        """Resume a task whose pause the master has not prolonged."""
+        """Resume a task whose pause has expired because the master did not extend it."""
         self._set_pause(launch, 0.0, self._sequences[launch.task_id])
         self._master_alarm.set(self._loop.now_s)
 
@@ -392,7 +399,7 @@ class JobCluster:
         self._pending.append(lambda: self.core.stored(number, self.now()))
 
     def close(self, link: int, reason: str) -> None:
-        # The job scheduler tears down a framework that has been idle for a minute.
+        # A closed stream is normal: the job scheduler tears down a framework after an idle minute.
         if link in self._streams:
             self._closed[link] = reason
 
@@ -400,6 +407,6 @@ class JobCluster:
         raise InternalError("a simulated agent reported an epoch")
 
     def dropped(self, reason: str, **ids: object) -> None:
-        # A fault in the allocator would otherwise look like a long wait.
+        # Fail the replay, or an allocator bug would only show up as jobs that wait for a long time.
         if reason == "allocator-record-failed":
             raise InternalError(f"the allocator failed: {ids}")

@@ -22,23 +22,25 @@ from mesos_py.v1.types_pb2 import TaskInfo, TaskPause
 
 # A task whose duration equals its time limit must finish despite rounding.
 _TOLERANCE_S: Final = 0.001
-# An idle period that is longer than any delay in the master or the job scheduler.
+# The replay gives up after no task has run for this long. The period exceeds every delay in the
+# master and the job scheduler.
 _IDLE_S: Final = 900.0
-# The intervals of a plan repeat within this time.
+# The schedule of a resource plan repeats within a week.
 _WEEK_S: Final = 7 * 86_400.0
-# The replay is abandoned if tasks are only killed for this many times the longest duration.
+# The replay gives up if tasks keep being killed and none finishes. The time limit is this multiple
+# of the longest job's duration.
 _MAX_RESTARTS: Final = 20
 _STANDARD: Final = ("cpus", "mem", "disk", "gpus")
 
 
 @dataclass(eq=False, slots=True)
 class _Submission:
-    """One job of the job scheduler.
+    """A job that the replay has submitted to the job scheduler.
 
     Attributes:
-        rows: The trace's row for each instance. They differ only in their durations.
-        left: The instances that have not finished.
-        is_intact: Whether none of a gang's members was killed since the last one started.
+        rows: The trace's row for each instance. The rows differ only in their durations.
+        left: The number of instances that have not finished.
+        is_intact: Whether no member of the gang was killed since its last member started.
         paused: The number of tasks that are paused.
         uptimes: The first start and the total running time of a service's instances, by index.
     """
@@ -64,7 +66,7 @@ class _Running(NamedTuple):
 
 
 def _groups(jobs: Sequence[TraceJob]) -> Iterator[list[TraceJob]]:
-    """Yield the rows that one job file can describe."""
+    """Yield the trace's rows in groups, each of which can be submitted as one job."""
     groups: dict[object, list[TraceJob]] = {}
     for number, job in enumerate(jobs):
         shared = job.name, job.user, job.role, job.submit_s, job.each, job.limit_s, job.pausable
@@ -93,7 +95,7 @@ class _Player:
         self._submissions: dict[str, _Submission] = {}
         self._unfinished: set[_Submission] = set()
         self._running: dict[str, _Running] = {}
-        # The trace's names need not be valid Unix user names.
+        # Substitutes for the trace's user names, which may not be valid Unix user names.
         self._users: dict[str, str] = {}
         for number, rows in enumerate(_groups(jobs)):
             self._loop.at(rows[0].submit_s, self._submit, (f"job-{number:07}", rows))
@@ -106,7 +108,7 @@ class _Player:
         self._ended_s = 0.0
 
     def run(self) -> None:
-        """Run until every job has finished, or the rest evidently never will."""
+        """Run until every job has finished, or until the remaining jobs stop making progress."""
         loop = self._loop
         loop.run(self._last_submit_s)
         while self._unfinished and loop.next_s() <= self._give_up_s():
@@ -151,7 +153,7 @@ class _Player:
         self._cluster.delete(submission.name)
 
     def launched(self, launch: Launch, task: TaskInfo) -> None:
-        """Start the clock of a task."""
+        """Start counting down the run time of a newly launched task."""
         submission, now_s = self._submissions[task.name], self._loop.now_s
         instance = 0 if submission.rows[0].gang else _instance_of(task)
         row = submission.rows[instance]
@@ -170,7 +172,7 @@ class _Player:
             submission.is_intact = True
 
     def pause(self, task_id: str, lease_s: float) -> TaskPause | None:
-        """Stop the clock of a task for `lease_s`, or start it again if that is 0."""
+        """Pause a task for `lease_s` seconds, or resume the task if `lease_s` is 0."""
         if (running := self._running.get(task_id)) is None:
             return None
         if lease_s:
@@ -229,7 +231,8 @@ class _Player:
             self._record(Start(row, count, clock.started_s - row.submit_s, clock.paused_s))
         if not submission.left:
             self._unfinished.remove(submission)
-            # The scheduler must see the end first, or it would try to kill the task.
+            # Delay the deletion until the job scheduler has seen the task finish. Otherwise the
+            # scheduler would try to kill the task.
             self._loop.after(_TOLERANCE_S, self._delete, submission)
 
     def _end_service(self, submission: _Submission) -> None:
@@ -237,7 +240,7 @@ class _Player:
         self._record_service(submission)
 
     def _record_service(self, submission: _Submission) -> None:
-        """Record a deleted service once its last instance has stopped."""
+        """Record the results of a deleted service, once its last instance has stopped."""
         is_running = any(each.submission is submission for each in self._running.values())
         if is_running or submission not in self._unfinished:
             return
@@ -262,7 +265,8 @@ def play(
 ) -> Outcome:
     """Replay jobs until nothing more can run. `progress` receives counts of finished tasks."""
     player = _Player(jobs, scenario, progress)
-    # Frequent full collections would traverse the whole trace and its results.
+    # Collect garbage less often, because each full collection traverses the whole trace and its
+    # results.
     thresholds = gc.get_threshold()
     gc.set_threshold(*THRESHOLDS)
     try:

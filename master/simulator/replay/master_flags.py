@@ -10,7 +10,8 @@ from mesos_py.config import flags as config
 from mesos_py.errors import InvalidValue
 
 _OPTION: Final = "--master-flag"
-# The other groups concern networks, storage, failures, and offers, which jobs do not use.
+# The groups of master flags that affect a replay. The other groups concern networks, storage,
+# failures and offers, none of which replayed jobs use.
 _GROUPS: Final = ("Allocation", "Revocation", "Shared-state scheduling")
 _OWN_OPTIONS: Final = {
     "allocator": "--allocator",

@@ -1,4 +1,4 @@
-"""Measure what was held over time in a replay: idle GPUs, and the starts of reservations."""
+"""Measure idle GPUs and the start delays of advance reservations in a replay."""
 
 from __future__ import annotations
 
@@ -13,16 +13,21 @@ from master.simulator.replay.windows import Window
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
-# Shorter waits are ignored, because a start takes a moment even on an idle cluster.
+# A job counts as waiting only beyond this time, because starting takes a moment even on an idle
+# cluster.
 _MIN_WAIT_S: Final = 5.0
-# The victims of a reservation get their notice before it starts, and may exit early.
+# Kills up to this long before a reservation starts are attributed to the reservation, because
+# preempted tasks are notified in advance and may exit early.
 _NOTICE_S: Final = 60.0
 
 
 def idle_gpu_fraction(
     outcome: Outcome, total: Resources, until_s: float = math.inf
 ) -> float | None:
-    """Return the mean part of the GPUs that is idle while GPU work waits, or None if none did."""
+    """Return the mean fraction of GPUs that are idle while GPU jobs wait.
+
+    Returns None if no GPU job waited.
+    """
     changes: list[tuple[float, int, int]] = []
     for start in outcome.starts:
         if gpus := start.count * start.job.each.scalars.get("gpus", 0):
@@ -42,7 +47,7 @@ def idle_gpu_fraction(
 
 
 def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Json:
-    """Return how long a role waited for its reservation, and the kills that made room for it."""
+    """Return how long a role waited for its reservation, and how many preemptions were needed."""
     booked = multiple(agent, len(window.hosts)) + multiple(window.bundle, window.count)
     own = [
         start
@@ -65,7 +70,7 @@ def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Js
 
 
 def _is_served(starts: Sequence[Start], booked: Resources, at_s: float) -> bool:
-    """Return whether no waiting task or gang fits in the unused part of `booked` at `at_s`."""
+    """Return whether a reservation's role runs all the work that fits in `booked` at `at_s`."""
     left = dict(booked.scalars)
     for start in starts:
         if start.start_s <= at_s < start.end_s:

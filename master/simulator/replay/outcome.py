@@ -11,7 +11,7 @@ from master.simulator.replay.trace import TraceJob
 class Start:
     """The start of `count` tasks of a job that then ran to their end.
 
-    A gang's wait counts once, and other waits per task. It includes any runs that were killed.
+    `wait_s` includes the time of earlier attempts that were killed.
     """
 
     job: TraceJob
@@ -29,7 +29,7 @@ class Start:
 
     @property
     def weight(self) -> int:
-        """The number of times that the wait counts."""
+        """The weight of `wait_s` in statistics: 1 for a gang, or else the number of tasks."""
         return 1 if self.job.gang else self.count
 
 
@@ -53,7 +53,7 @@ class Pause:
 
 @dataclass(slots=True)
 class Outcome:
-    """What happened to the tasks of a trace."""
+    """The starts, preemptions and pauses of the tasks in a replay."""
 
     starts: list[Start] = field(default_factory=list)
     kills: list[Kill] = field(default_factory=list)

@@ -82,7 +82,7 @@ def _unit(longest_s: float) -> tuple[int, str]:
 
 
 def _style(index: int, name: str) -> dict[str, Any]:
-    # Dashes keep curves that coincide visible.
+    # Vary the line style, so that overlapping curves stay visible.
     return {"label": name, "linestyle": ("-", "--", ":")[index % 3], "linewidth": 1.4}
 
 

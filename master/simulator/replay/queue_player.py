@@ -1,11 +1,12 @@
 """Run a trace's jobs with the queue model: one simple framework per role.
 
-If the jobs differ in size, each role declares them as needs, and the master's bookings decide which
-may start. Equal jobs cannot overtake each other, so the cheaper offers decide whose turn it is. A
-role without rivals uses transactions, which obey the same policy and avoid an offer for every idle
-agent. Gangs always do, because the allocator may divide their resources among several roles.
+If the jobs differ in size, each role declares its waiting jobs to the master, and the resources
+that the master sets aside decide which jobs may start. Jobs of equal size cannot overtake each
+other, so offers decide which role is next. Offers are cheaper to simulate.
 
-Nothing is preempted.
+A role without competitors launches with transactions, which obey the same policy and avoid an offer
+for every idle agent. Gangs always use transactions, because the allocator may split the resources
+that a gang requires among offers to several roles. Nothing is preempted.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class _Player:
         # The roles that have offers, in the allocator's order.
         self._turns: dict[RoleQueue, None] = {}
         self._scheduled = False
-        # Whether any role may have queued jobs or declared needs.
+        # Whether any role may have queued jobs or demand that it has declared to the master.
         self._active = False
         mixed = len({(job.each, job.count if job.gang else 1) for job in jobs}) > 1
         self._declares = self._transactions and mixed
@@ -59,10 +60,11 @@ class _Player:
             if self._declares:
                 role.framework.use_transactions()
         if self._declares:
-            # The master's bookings also change with time.
+            # Also dispatch after the master's timers, which can change the resources that are set
+            # aside for waiting jobs.
             cluster.on_tick = self._schedule
         self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
-        # Declaring a need restarts the master's rate limits, which affects jobs submitted within
+        # Declaring demand restarts the master's rate limits, which affects jobs submitted within
         # this time.
         self._quiet_s = options.revocation_interval_s + PUSH_INTERVAL_S
         for job in jobs:
@@ -121,7 +123,7 @@ class _Player:
         return bool(ready) and ready[0].start_next()
 
     def _is_quiet(self) -> bool:
-        """Return whether the next job is too far ahead to be affected by declaring a need now."""
+        """Return whether the next job arrives too late to be affected by declaring demand now."""
         return self._submissions[-1] > self.loop.now_s + self._quiet_s
 
     def _take_turns(self) -> None:

@@ -54,7 +54,10 @@ def render(
     results: Sequence[Json],
     runs: plots.Runs,
 ) -> str:
-    """Return the page for the trace `name`. `facts` describe its size and the settings."""
+    """Return the HTML page for the trace `name`.
+
+    `facts` describe the size of the trace and the settings of the replay.
+    """
     resources = sorted({key for result in results for key in result["utilization"]})
     roles = sorted({role for result in results for role in result["roles"]})
     page = [

@@ -34,11 +34,11 @@ class _Queued:
 
     @property
     def minimum(self) -> int:
-        """The fewest tasks that can start."""
+        """The number of tasks that must start together: all tasks of a gang, or else 1."""
         return self.job.count if self.job.gang else 1
 
     def as_need(self) -> Need:
-        """Describe the tasks that still wait."""
+        """Return a `Need` that declares the job's waiting tasks to the master."""
         job = self.job
         limit_s = max(job.limit_s, MIN_TIME_LIMIT_S) if job.limit_s <= MAX_LIMIT_S else None
         return Need(self.need, job.each, self.left, gang=job.gang, max_task_s=limit_s)
@@ -47,8 +47,8 @@ class _Queued:
 class RoleQueue:
     """A role's jobs, which start in order of submission unless they do not fit.
 
-    After `declare`, the master books resources for the jobs, so that later ones cannot delay the
-    first one that does not fit.
+    After `declare`, the master sets resources aside for the jobs, so that later jobs cannot delay
+    the first job that does not fit.
 
     A job's tasks on one agent start and end together, so the master sees them as one task.
     """
@@ -63,14 +63,15 @@ class RoleQueue:
         self._on_start = on_start
         self._queue: deque[_Queued] = deque()
         self._numbers = itertools.count()
-        # The size and number of the tasks behind each task ID, and their totals.
+        # One task ID stands for several trace tasks. `_running` has their size and count by task
+        # ID, and `_sizes` has the total count by size.
         self._running: dict[str, tuple[Resources, int]] = {}
         self._sizes: Counter[Resources] = Counter()
         self._needs: list[Need] = []
 
     @property
     def is_active(self) -> bool:
-        """Whether the role has queued jobs or declared needs."""
+        """Whether the role has queued jobs or demand that it has declared to the master."""
         return bool(self._queue or self._needs)
 
     def submit(self, job: TraceJob) -> None:
@@ -85,7 +86,7 @@ class RoleQueue:
             del self._sizes[each]
 
     def declare(self) -> None:
-        """Declare the next jobs as needs."""
+        """Declare the running tasks and the next queued jobs to the master as the role's demand."""
         needs = []
         if self._queue:
             sizes = islice(self._sizes.items(), MAX_NEEDS - LOOKAHEAD)
@@ -100,9 +101,10 @@ class RoleQueue:
         return bool(self._queue) and next(self._placements(), None) is not None
 
     def start_undeclared(self) -> bool:
-        """Start the role's only job if all of it can start and no need has been declared.
+        """Start the role's only job directly, if all its tasks fit and no demand is declared.
 
-        Without rivals such a job needs no booking, and declaring it costs more than running it.
+        Without competing roles, the master does not have to set resources aside for such a job.
+        Declaring the job would take longer than simulating it.
         """
         if len(self._queue) == 1 and not self._needs:
             for queued, counts in self._placements():
@@ -159,7 +161,7 @@ class RoleQueue:
             job, minimum = queued.job, queued.minimum
             if self._pool.room(job.each) < minimum or (gangs_only and not job.gang):
                 continue
-            # The master serves equal jobs in order, so a later one would be refused too.
+            # Skip a job if an equal job was refused, because the master serves equal jobs in order.
             if (kind := (job.each, minimum, job.limit_s)) not in refused:
                 counts = self._place(queued)
                 if sum(counts.values()) >= minimum:
@@ -168,7 +170,7 @@ class RoleQueue:
 
     def _place(self, queued: _Queued) -> dict[str, int]:
         gate, job, left = self.framework.gate(), queued.job, queued.left
-        # The gates of plug-ins for earlier releases lack these methods.
+        # An allocator plug-in written for an earlier release may lack these methods.
         if gate is not None and job.limit_s < math.inf and hasattr(gate, "limit_duration"):
             gate.limit_duration(job.limit_s)
         if gate is not None and self._needs and hasattr(gate, "serve_need"):
@@ -183,8 +185,8 @@ class RoleQueue:
             if count:
                 counts[agent_id] = count
             left -= count
-            # Without bookings, a refusal comes from a limit or guarantee, so trying other agents
-            # would not help.
+            # Without declared demand, the master sets no resources aside. A refusal then comes from
+            # a role's limit or guarantee, so trying other agents would not help.
             if not left or (skip is not None and not self._needs):
                 break
         return counts

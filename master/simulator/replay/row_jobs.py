@@ -21,7 +21,11 @@ _SERIAL_DAYS: Final = (36_526, 55_153)
 
 
 class Skipped(Exception):
-    """A well-formed row that cannot be replayed. The message names its kind, in the plural."""
+    """A well-formed row that cannot be replayed.
+
+    The message is the category under which the row is counted, such as "jobs with no or unknown
+    resources".
+    """
 
 
 class JobRow(Cells):
@@ -36,7 +40,7 @@ class JobRow(Cells):
             is_split, count = True, self.checked_count("cpus", amounts["cpus"])
         if is_split:
             amounts = {name: amount / count for name, amount in amounts.items()}
-            # Round down, so that jobs that shared a node still do.
+            # Round down, so that jobs that shared a node in the trace still fit on one agent.
             amounts = {name: int(round(a * MILLI, 6)) / MILLI for name, a in amounts.items()}
         if amounts["gpus"] > 0 and amounts["gpus"] % 1 > 0:
             notes["jobs whose GPUs per task were rounded up to a whole number"] += 1
@@ -46,11 +50,12 @@ class JobRow(Cells):
         if is_unknown or not each or not count:
             raise Skipped("jobs with no or unknown resources")
         if wait_s is not None and wait_s < 0:
-            # Local times repeat when daylight saving time ends.
+            # A negative wait is possible, because local times repeat when daylight saving time
+            # ends.
             notes["jobs that started before their submission, so their wait is unknown"] += 1
             wait_s = None
         if (limit_s := self.limit()) < run_s:
-            # A high count suggests that the file gives time limits in minutes or hours.
+            # If many jobs get this note, the file probably gives time limits in minutes or hours.
             notes["jobs whose time_limit was shorter than their duration and was raised to it"] += 1
             limit_s = run_s
         role = check_role(f"{self.where}: role", "_".join(self.raw("role").split()) or "*")
@@ -81,12 +86,12 @@ class JobRow(Cells):
         """Return "task", "gang", "service", or "" if the row does not say."""
         if (kind := self.raw("kind").lower()) in ("", "task", "gang", "service"):
             return kind
-        # Other tools use a column of this name for other things.
+        # Ignore unknown values, because other tools use a "kind" column for other purposes.
         notes["rows whose ignored kind is none of task, gang and service"] += 1
         return ""
 
     def is_split(self) -> bool:
-        """Return whether the amounts are totals, which a gang divides equally."""
+        """Return whether the row's resources are totals to divide equally among the job's tasks."""
         return self.has("nodes") or self.has("processors")
 
     def amounts(self) -> dict[str, float]:

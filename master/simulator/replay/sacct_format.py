@@ -34,7 +34,7 @@ NAMES: Final = {
     "user": "User",
 }
 _CPU_KEYS: Final = frozenset(f"{NAMES['cpus']} {NAMES['tres']}".lower().split())
-# sacct does not quote these, although they can contain the delimiter.
+# sacct does not quote these columns, although their values can contain the delimiter.
 _FREE_TEXT: Final = re.compile(r"jobname|.*comment|constraints|submitline|workdir|extra")
 # Before Slurm 21.08, ReqMem ends with c (per CPU) or n (per node).
 _QUANTITY: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]+)?)([KMGTP]?)[cn?]?")
@@ -80,7 +80,10 @@ def read_sacct(table: Table, chosen: Names) -> Trace:
 def _without_repeats(
     rows: Iterator[tuple[str, list[str]]], sources: Mapping[str, Source], notes: Counter[str]
 ) -> Iterator[tuple[str, list[str]]]:
-    """Keep the last row of each run. A job is in the export of every period in which it ran."""
+    """Drop duplicate rows, keeping the last row for each run of a job.
+
+    Concatenated exports repeat a job for every period in which the job ran.
+    """
     if "job_id" not in sources:
         return rows
     fields = [sources[name].position for name in ("job_id", "submit", "start") if name in sources]
@@ -114,7 +117,11 @@ def _job_rows(
 
 
 class _SacctRow(JobRow):
-    """A job in Slurm's units. Its TRES take precedence, except over --column (`overridden`)."""
+    """A job row from sacct, in Slurm's units.
+
+    Amounts in the TRES (trackable resources) column take precedence over other columns. The
+    exceptions are the fields in `overridden`, which the user has mapped with --column.
+    """
 
     overridden: frozenset[str]
 
@@ -122,7 +129,8 @@ class _SacctRow(JobRow):
         state = self.raw("state").upper()
         if state == "PENDING":
             raise Skipped(NEVER_STARTED)
-        # Some versions give a job that was cancelled in the queue its end as its start.
+        # For a job that was cancelled while queued, some Slurm versions report the end time as the
+        # start time.
         if state.startswith("CANCELLED") and not self._times()[2]:
             raise Skipped(NEVER_STARTED)
         job = super().job(notes)
@@ -161,7 +169,7 @@ class _SacctRow(JobRow):
     def _gpus(self) -> float:
         if "gpus" in self.overridden:
             return self.number("gpus", 0)
-        # The total, if it is tracked, includes the counts by type.
+        # Prefer the total, "gres/gpu". It already includes the "gres/gpu:TYPE" counts.
         counts = [value for name, value in self._tres.items() if name == "gres/gpu"]
         counts = counts or [v for name, v in self._tres.items() if name.startswith("gres/gpu:")]
         return sum(

@@ -129,7 +129,8 @@ def default_agents(jobs: Sequence[TraceJob], each: Resources) -> int:
     tasks: Counter[Resources] = Counter()
     peak = 1.0
     for _, count, shape in sorted(changes, key=lambda change: change[:2]):
-        # Tasks of one size may be unable to fill an agent.
+        # Also estimate the agents by task size, because tasks of one size may leave part of each
+        # agent unusable.
         tasks[shape] += count
         peak = max(peak, tasks[shape] / max(1, count_fitting(each, shape)))
         for name, milli in shape.scalars.items():

@@ -17,7 +17,10 @@ from mesos_py.resources.vector import MILLI
 
 
 def summarize(jobs: Sequence[TraceJob], outcome: Outcome, total: Resources | None) -> Json:
-    """Return the results overall, by role and by user. Some metrics need `total`."""
+    """Return a replay's statistics overall, by role and by user.
+
+    `total` is the cluster's resources, which metrics such as utilization require.
+    """
     makespan_s = max((s.end_s for s in outcome.starts), default=0.0)
 
     def by(key: Callable[[TraceJob], str]) -> dict[str, Json]:
@@ -91,7 +94,7 @@ def _summarize_part(
 
 
 def _work(spans: Iterable[tuple[TraceJob, float]]) -> dict[str, float]:
-    """Sum the running times of jobs' tasks, in seconds times thousandths of each resource."""
+    """Sum the resource usage of (job, seconds) pairs, in milli-units times seconds by resource."""
     sums: dict[str, float] = {}
     for job, seconds in spans:
         for name, milli in job.each.scalars.items():
@@ -102,7 +105,7 @@ def _work(spans: Iterable[tuple[TraceJob, float]]) -> dict[str, float]:
 def _turnaround(jobs: Sequence[TraceJob], starts: Sequence[Start]) -> Json:
     """Compute the turnaround and delay of the batch jobs that finished.
 
-    A delay is relative to the job's end on an idle cluster of unlimited size.
+    A job's delay is how much later it ended than it would have on an unlimited, idle cluster.
     """
     left: Counter[object] = Counter()
     submitted: dict[object, float] = {}
@@ -140,19 +143,22 @@ def replayed(jobs: Sequence[TraceJob], scenario: Scenario, outcome: Outcome) -> 
 
 
 def recorded_starts(jobs: Sequence[TraceJob]) -> list[Start]:
-    """Return the starts of the jobs whose waits the trace records."""
+    """Return the job starts on the original cluster, for the jobs with a recorded wait time."""
     return [Start(job, job.count, job.wait_s) for job in jobs if job.wait_s is not None]
 
 
 def recorded(starts: list[Start]) -> Json | None:
-    """Summarize the recorded starts, or return None if there are none."""
+    """Summarize the job starts on the original cluster, or return None if there are none."""
     if not starts:
         return None
     return {"name": "recorded", **summarize([each.job for each in starts], Outcome(starts), None)}
 
 
 def user_rows(results: Sequence[Json]) -> list[Json]:
-    """Return each user's scenarios next to each other, and then the wide jobs and the totals."""
+    """Return one table row per user and scenario, and then rows for wide jobs and for totals.
+
+    A wide job has a task or gang that takes over half of some cluster resource.
+    """
     users = sorted({user for result in results for user in result["users"]})
     parts = [(user, each, each["users"].get(user)) for user in users for each in results]
     parts = parts if len(users) > 1 else []

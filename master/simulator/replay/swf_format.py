@@ -39,7 +39,7 @@ def is_swf(start: str) -> bool:
 
 
 def read_swf(name: str, text: str) -> Trace:
-    """Read jobs as gangs of one-CPU tasks, with one role per group. Raises InvalidValue."""
+    """Read jobs as gangs of one-CPU tasks, with one role per user group. Raises InvalidValue."""
     trace = Trace()
     for line in _whole_jobs(list(_lines(name, text, trace.notes)), trace.notes):
         processors = line.allocated if line.allocated > 0 else line.requested
@@ -77,7 +77,11 @@ def _lines(name: str, text: str, notes: Counter[str]) -> Iterator[_Line]:
 
 
 def _whole_jobs(lines: list[_Line], notes: Counter[str]) -> list[_Line]:
-    """Return one line per job: its summary, or else its first part with the total run time."""
+    """Return one line per job, merging the lines of a job that ran in several parts.
+
+    The job's summary line is used if there is one. Otherwise the line of the first part gets the
+    total run time.
+    """
     summarized = {line.job for line in lines if not line.is_partial}
     jobs: dict[str, _Line] = {}
     for line in lines:

@@ -74,7 +74,7 @@ def show_users(rows: Sequence[Json]) -> None:
 
 
 def show_reservations(rows: Sequence[Json]) -> None:
-    """Print how each advance reservation started, if there are any."""
+    """Print a table of the advance reservations' results, if there are any."""
     if not rows:
         return
     click.echo()

@@ -19,7 +19,7 @@ from mesos_py.resources.reservation_keys import plain_name
 
 
 def read_tasks(name: str, text: str) -> Trace:
-    """Read each task as a job that was submitted at its launch. Raises InvalidValue."""
+    """Read each task as a job, using its launch time as the submit time. Raises InvalidValue."""
     try:
         entries = json.loads(text)
     except json.JSONDecodeError as error:

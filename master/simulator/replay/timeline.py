@@ -1,4 +1,4 @@
-"""The series that a replay's report plots."""
+"""Compute the data series for the plots in a replay's report."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def waiting(starts: Sequence[Start], end_s: float) -> list[float]:
 
 
 def wait_by_size(starts: Sequence[Start], resource: str) -> dict[int, float]:
-    """Return the mean wait by the size of a task or gang, rounded up to a power of two."""
+    """Return the mean wait time by task or gang size. Sizes are rounded up to a power of two."""
     groups: dict[int, list[Start]] = {}
     for start in starts:
         size = _amount(start, resource, start.count if start.job.gang else 1)

@@ -21,7 +21,7 @@ RACK: Final = "rack"
 
 @dataclass(frozen=True, slots=True)
 class TraceJob:
-    """`count` equal tasks that were submitted together.
+    """A job in a trace: `count` equal tasks that were submitted together.
 
     Attributes:
         where: The job's position in the file, for messages.
@@ -52,18 +52,18 @@ class TraceJob:
 
     @property
     def owner(self) -> str:
-        """The user. In a trace without users, each role has one of the same name."""
+        """The job's user, or the name of its role if the trace names no user."""
         return self.user or self.role
 
     @property
     def key(self) -> tuple[str, str]:
-        """A value that is equal for the rows of one job."""
+        """An identifier that all trace rows of one job share."""
         return (self.owner, self.name) if self.name else ("", self.where)
 
 
 @dataclass(slots=True)
 class Trace:
-    """The jobs of a file.
+    """The jobs of a trace file.
 
     Attributes:
         notes: The number of skipped or interpreted records by reason, or 0 for a general remark.

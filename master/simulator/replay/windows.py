@@ -1,4 +1,4 @@
-"""The advance reservations and maintenance of a replay, as its options describe them."""
+"""Parse the --reservation and --maintenance options of a replay."""
 
 from __future__ import annotations
 
@@ -24,11 +24,13 @@ def hostname(number: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A period for which whole `hosts`, or else `count` bundles of resources, are booked.
+    """The period and resources of an advance reservation or of maintenance.
+
+    A window covers whole `hosts`, or else `count` bundles of resources.
 
     Attributes:
-        role: Whom they are booked for. Empty for maintenance.
-        hosts: The numbers of the agents.
+        role: The role that holds the reservation. Empty for maintenance.
+        hosts: The numbers of the simulated agents.
     """
 
     role: str

@@ -1,6 +1,7 @@
 """Extraction of an untrusted sandbox archive.
 
-Every entry is created relative to its parent's descriptor, so no name or link can redirect a write.
+Every entry is created relative to its parent directory's file descriptor, so no file name or
+symlink can redirect a write.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ _PERMISSIONS: Final = 0o777
 
 
 class Extractor:
-    """A reader of one archive. `warn` receives the path and reason of everything that is missing.
+    """An extractor of one sandbox archive.
+
+    `warn` is called with the path and the reason for each entry that cannot be copied.
 
     Attributes:
         root: The first record, a FILE or DIRECTORY.
@@ -42,7 +45,7 @@ class Extractor:
             os.close(fd)
 
     def write_content(self, out: BinaryIO, path: str) -> bool:
-        """Write the current file's data. Return False if the agent withdrew the file."""
+        """Write the current file's data. Return False if the agent aborted sending the file."""
         while True:
             record = self._next(Kind.DATA, Kind.END, Kind.ABORT, Kind.MISSING)
             if record.kind is Kind.DATA:
@@ -102,7 +105,7 @@ class Extractor:
         elif not stat.S_ISDIR(mode):
             raise OSError(errno.EEXIST, "a folder cannot replace a file or link")
         fd = os.open(record.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
-        # An earlier copy of a read-only folder must not block this one.
+        # If an earlier `cp` created this directory read-only, make it writable during the copy.
         wanted = record.mode & _PERMISSIONS
         unlock = mode == stat.S_IFDIR | wanted and not wanted & stat.S_IWUSR
         try:
@@ -115,7 +118,8 @@ class Extractor:
                     raise malformed(f"{shown(name)} is not a file name")
                 self._entry(child, fd, f"{path}/{name}", depth + 1)
         finally:
-            # Set the mode even after an interruption, because a later copy keeps existing modes.
+            # Set the mode even after an interruption, because a repeated `cp` does not change the
+            # mode of an existing directory.
             try:
                 if mode is None or unlock:
                     os.fchmod(fd, wanted)
@@ -126,7 +130,8 @@ class Extractor:
 def _stays_inside(target: bytes, depth: int) -> bool:
     """Return whether a symlink at this depth stays inside the copy, even through other symlinks."""
     parts = [part for part in target.split(b"/") if part not in (b"", b".")]
-    # After a name, which may be a link itself, '..' could lead anywhere.
+    # Allow '..' only at the start. Any other component may be a symlink, after which '..' could
+    # lead anywhere.
     names = list(dropwhile(lambda part: part == b"..", parts))
     is_relative = target[:1] not in (b"", b"/") and b"\0" not in target
     return is_relative and b".." not in names and len(parts) - len(names) < depth

@@ -1,4 +1,4 @@
-"""The meaning of the two arguments of `mesos-py cp`."""
+"""Parse the source and destination arguments of `mesos-py cp`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def parse_source(source: str, dest: str) -> Source:
 
 
 def target_of(source: Source, dest: str, *, is_folder: bool) -> tuple[Path, str]:
-    """Return the existing directory and the name in it that the copy gets. Raises InvalidValue."""
+    """Return the copy's parent directory, which must exist, and its name. Raises InvalidValue."""
     path = Path(dest)
     if os.open not in os.supports_dir_fd:
         raise InvalidValue("DEST", dest, "must be - on this platform")

@@ -10,7 +10,10 @@ from mesos_py.model.sandbox_archive import Kind, Record
 
 
 def with_progress(records: Iterator[Record]) -> Generator[Record]:
-    """Pass records on while showing a bar on stderr. Only a single file has a known total."""
+    """Yield the archive's records while showing a progress bar on stderr.
+
+    The total size is known only when a single file is copied.
+    """
     size = progress.DownloadColumn(binary_units=True)
     columns = "{task.description}", progress.BarColumn(), size, progress.TransferSpeedColumn()
     with progress.Progress(

@@ -68,7 +68,10 @@ def _flag(name: str) -> str:
 def set_directory(
     to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
 ) -> None:
-    """Make the command start in --chdir, or else beside its uploads. Raises InvalidValue."""
+    """Set the working directory to --chdir, or else to the sandbox if files are uploaded.
+
+    Raises InvalidValue.
+    """
     directory = options.get("chdir")
     if container is None or options["image"] is None:
         if directory is not None:
@@ -81,7 +84,7 @@ def set_directory(
     elif options.get("registry_config") and not options.get("containerizer"):
         from mesos_py.model.images import DEFAULT_WORKDIR
 
-        # Registry credentials select runc, which defaults to the sandbox. Keep Docker's default of
-        # "/".
+        # Registry credentials select runc, whose default working directory is the sandbox. Keep
+        # Docker's default of "/" instead.
         if all(each.name != DEFAULT_WORKDIR for each in to_run.environment.variables):
             to_run.environment.variables.add(name=DEFAULT_WORKDIR, value="/")

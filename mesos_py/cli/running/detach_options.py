@@ -35,14 +35,14 @@ _OPTIONS: Final = (
 
 
 def detach_options(command: _Command) -> _Command:
-    """Add the options to a command."""
+    """Add the options that require --detach to a command."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
 
 
 def refuse_detach_options(options: Mapping[str, Any]) -> None:
-    """Raise UsageError if an attached run has any of the options."""
+    """Raise UsageError if a run without --detach has an option that requires --detach."""
     for key in DETACH_OPTIONS:
         if (value := options.get(key)) not in (None, ()):
             name = f"no-{key}" if value is False else key.replace("_", "-")

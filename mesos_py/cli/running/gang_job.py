@@ -1,7 +1,7 @@
 """The life cycle of `mesos-py run --together`. This module does no I/O.
 
-An attempt starts all members in one transaction. The first failure kills the others. When all have
-ended, the gang either ends or waits for its next attempt.
+An attempt starts all members in one transaction. The first failure kills the other members. When
+all members have ended, the gang either ends or waits for its next attempt.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from mesos_py.v1.types_pb2 import ContainerInfo, Offer, TaskInfo, TaskStatus
 
 @dataclass
 class _Attempt:
-    """What is known about how the current attempt ends."""
+    """The state and the outcome so far of one attempt to run the gang."""
 
     leader_port: int = 0
     verdict: Verdict | None = None
@@ -58,12 +58,13 @@ class GangJob(Job):
         self.failures_on: Counter[str] = Counter()
         self._attempt = _Attempt()
         self._number = self._failures = 0
-        # The latest attempt that used each leader port.
+        # For each port that the gang's leader has used, the number of the latest attempt that used
+        # it.
         self._used_ports: dict[int, int] = {}
 
     @property
     def exit_code(self) -> int:
-        """The abort code, or else the code of the last attempt's first failure."""
+        """The exit code passed to `give_up`, or else that of the last attempt's first failure."""
         return self._attempt.code if self.given_up is None else self.given_up
 
     def needs(self, *, gang: bool = True, avoid: Collection[str] = ()) -> list[Need]:
@@ -72,7 +73,10 @@ class GangJob(Job):
         return [replace(n, per_agent=per_agent) for n in super().needs(gang=gang, avoid=avoid)]
 
     def launch_all(self, shares: Sequence[tuple[Offer, int]]) -> list[TaskInfo]:
-        """Assign consecutive ranks to (offer, count) pairs. The first offer needs a spare port."""
+        """Build the gang's tasks from (offer, member count) pairs, with consecutive ranks.
+
+        The first offer must have a spare port for the gang's leader.
+        """
         capacities = [each for offer, count in shares for each in [OfferCapacity(offer)] * count]
         self._queue.clear()
         tasks = [self._launch(*pair) for pair in zip(self.instances, capacities, strict=True)]
@@ -90,7 +94,8 @@ class GangJob(Job):
         return tasks
 
     def _add_leader_port(self, task: TaskInfo, capacity: OfferCapacity) -> None:
-        # Use the least recently used port, so that old members on unreachable agents cannot join.
+        # Use the least recently used port, so that members of an earlier attempt cannot connect to
+        # the new leader. They may still run on unreachable agents.
         spans = usable(capacity.remaining).ranges["ports"]
         free = (port for low, high in spans for port in range(low, high + 1))
         port = self._attempt.leader_port = min(free, key=lambda p: self._used_ports.get(p, -1))
@@ -100,30 +105,32 @@ class GangJob(Job):
         task.resources.extend(resources.to_proto())
 
     def _unit(self) -> UnitLabels:
-        # Members of an earlier attempt may still run on an agent that was unreachable.
+        # Give each attempt its own gang label, because members of an earlier attempt may still run
+        # on an agent that was unreachable.
         return super()._unit()._replace(gang=f"{self.spec.ids}-{self._number}")
 
     def _attempt_number(self, instance: Instance) -> int:
         return instance.launches
 
     def on_rejected(self, task_id: str) -> None:
-        """Queue the gang again once all of its claims have been rejected."""
+        """Handle a rejected launch. The gang is requeued once all its members are rejected."""
         if not (self._attempt.stopping and self.is_live(task_id)):
             super().on_rejected(task_id)
             return
-        # Reconciliation reported a member as lost before the commit was answered.
+        # The attempt is already stopping, because reconciliation reported a member as lost before
+        # the master answered the transaction.
         self._finish(self._by_task[task_id], Exit.NOT_RUN, "never ran")
         self._attempt.retry = Retry(self._failures, 0.0)
         self._restart_if_due()
 
     def release(self, instance: Instance) -> None:
-        """Queue the whole gang if all of it is waiting."""
+        """Queue the whole gang for launch, once every member is waiting."""
         if not self.queued and self._counts[Stage.WAITING] == len(self.instances):
             for each in self.instances:
                 super().release(each)
 
     def on_status(self, status: TaskStatus, now_s: float = 0.0) -> Heard | None:
-        """Apply a status update, and stop or restart the gang if it calls for that."""
+        """Apply a status update, and stop or restart the gang if necessary."""
         outcome = super().on_status(status, now_s)
         if outcome is None or self.given_up is not None:
             return outcome
@@ -147,7 +154,7 @@ class GangJob(Job):
         return outcome
 
     def _discard_mixed_attempt(self) -> None:
-        """Restart the gang on the job's image digest, without using a retry."""
+        """Restart a gang whose members run different image digests, without counting a retry."""
         attempt = self._attempt
         was_killed = attempt.final and attempt.verdict is not Verdict.SUCCEEDED
         attempt.final = was_killed or self.spec.is_session
@@ -160,7 +167,8 @@ class GangJob(Job):
     def _record_exit(self, member: Instance, status: TaskStatus) -> None:
         attempt = self._attempt
         retry = self._policy.after(status, self._failures, ran=member.ran)
-        # The leader's success also overrides the failure of a worker that noticed its exit first.
+        # With --until-leader-exits, the leader's success completes the gang. This holds even if a
+        # worker noticed the leader's exit and reported a failure first.
         completes = member.index == 0 and self.together.until_leader_exits and not attempt.is_mixed
         verdict = new_verdict(
             attempt.verdict, status, retry, failures=self._failures, completes_gang=completes

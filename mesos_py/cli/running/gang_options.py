@@ -1,4 +1,4 @@
-"""The options of `mesos-py run` that make its instances one unit."""
+"""The options of `mesos-py run` that start its instances together, as a gang."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def gang_options(command: F) -> F:
 
 
 def gang_flag(options: Mapping[str, Any]) -> str:
-    """Return a given option that makes the run a gang, or "" if there is none."""
+    """Return the name of an option that is set and makes the run a gang, or "" if there is none."""
     given = (name for name in ("gang", *TOGETHER_OPTIONS) if options.get(name))
     return next((f"--{name.replace('_', '-')}" for name in given), "")
 

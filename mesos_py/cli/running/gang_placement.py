@@ -17,7 +17,7 @@ from mesos_py.scheduler.placement import best_fit, gang_order
 
 
 class GangPlacement(SharedPlacement):
-    """Places a whole gang, with a spare port on the agent of instance 0."""
+    """The placement of a whole gang, with a spare port for its leader (instance 0)."""
 
     def __init__(self, job: Job, options: SharedOptions) -> None:
         super().__init__(job, options)
@@ -25,8 +25,9 @@ class GangPlacement(SharedPlacement):
         self._gang = job
 
     def decide(self, view: CellView) -> Transaction | None:
-        """Place the gang if it is queued. Raises InvalidValue beyond the master's limits."""
-        # Refusals limit only scalars. Keep each agent's ports available for the gang's leader.
+        """Place the gang if it is queued. Raises InvalidValue if it exceeds the master's limits."""
+        # After a refused launch, `allowed` caps the resources to use on an agent. Cap only scalars,
+        # so that the agent's ports stay available for the gang's leader.
         allowed = self._backoff.refusals.allowed
         for agent_id in allowed.keys() & view.agents.keys():
             ports = view.agents[agent_id].total.ranges
@@ -56,7 +57,7 @@ class GangPlacement(SharedPlacement):
                 self.too_large = self._never_fits(view, transaction.role)
             return None
         counts = Counter([next(iter(limits))])
-        # Use all free resources before those of other tasks.
+        # Use all free resources before preempting other tasks.
         for slots in (free, limits):
             room = {each: min(limit, slots[each]) for each, limit in limits.items()}
             self._add_members(counts, room, tiers)
@@ -71,7 +72,10 @@ class GangPlacement(SharedPlacement):
     def _add_members(
         self, counts: Counter[str], room: Mapping[str, int], tiers: Mapping[str, tuple[int, ...]]
     ) -> None:
-        """Add the missing members to `counts`: agent by agent, or with --spread one by one."""
+        """Assign the unplaced members to agents in `counts`.
+
+        Each agent is filled before the next, unless --spread distributes the members evenly.
+        """
         spec = self._gang.spec
 
         def rank(agent_id: str) -> tuple[int, ...]:
@@ -94,7 +98,10 @@ class GangPlacement(SharedPlacement):
         return min(slots, self._gang.together.per_agent or slots)
 
     def _limits(self, agents: Mapping[str, Resources]) -> dict[str, int] | None:
-        """Return how many members fit on each agent, the leader's first, or None if too few do."""
+        """Return how many members fit on each agent, or None if the whole gang does not fit.
+
+        The first entry is the agent of the gang's leader.
+        """
         spec = self._gang.spec
         limits = {each: n for each, resources in agents.items() if (n := self._slots(resources))}
         spare = sum(limits.values()) - spec.instances

@@ -86,11 +86,15 @@ class Stopping:
 class Spec:
     """The command, resources and retry policy of a job.
 
-    `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
-    this run. `retry_delay_s` doubles with each retry. `time_limit_s` applies to each attempt.
-    `is_gang` is true for every kind of gang, and `together` is set only for a gang whose members
-    fail together. Without `stopping`, the agent's defaults apply, and the time limit has no grace
-    period.
+    Attributes:
+        ids: A task id prefix that is unique to this run.
+        each: The resources of one instance, excluding ports.
+        retry_delay_s: The delay before the first retry. The delay doubles with each retry.
+        time_limit_s: The time limit of each attempt.
+        together: Set only for a gang whose members fail together.
+        is_gang: True for every kind of gang.
+        stopping: How instances are stopped. If None, the agent's defaults apply, and the time limit
+            has no grace period.
     """
 
     name: str
@@ -116,23 +120,23 @@ class Spec:
 
     @property
     def grace_s(self) -> float:
-        """The time that an instance may run beyond its time limit, to exit."""
+        """The grace period that an instance gets to exit after reaching its time limit."""
         if self.stopping is None:
             return 0.0
         return DEFAULT_GRACE_S if self.stopping.grace_s is None else self.stopping.grace_s
 
     @property
     def hard_limit_s(self) -> float | None:
-        """The run time at which an instance gets SIGKILL, and with which the master plans."""
+        """The run time at which an instance gets SIGKILL. The master schedules with this limit."""
         return None if self.time_limit_s is None else self.time_limit_s + self.grace_s
 
     @property
     def is_session(self) -> bool:
-        """Whether the task's terminal is connected to the local one."""
+        """Whether the run is interactive, with the task's terminal connected to the user's."""
         return self.stdin and self.container is not None and self.container.HasField("tty_info")
 
     def slots_in(self, resources: Resources) -> int:
-        """Return how many instances fit into resources that may be reserved."""
+        """Return how many instances fit into `resources`, counting reserved resources too."""
         plain = usable(resources)
         slots = min(plain.scalars.get(name, 0) // m for name, m in self.each.scalars.items())
         if self.ports:
@@ -218,9 +222,10 @@ class Job:
     instances: list[Instance] = field(init=False)
     # The exit code passed to `give_up`, if the job was aborted.
     given_up: int | None = None
-    # Returns the time after which an agent must end a new task, in case the client is cut off.
+    # Returns the run time after which the agent must kill a new task. This enforces --timeout even
+    # if the client loses its connection.
     cutoff_s: Callable[[], float] = field(default=lambda: math.inf, compare=False)
-    # Returns the Unix time, with which maintenance is compared.
+    # Returns the current Unix time, for comparison with maintenance windows.
     wall_s: Callable[[], float] = field(default=lambda: 0.0, compare=False)
 
     def __post_init__(self) -> None:
@@ -262,18 +267,21 @@ class Job:
 
     @property
     def retrying(self) -> bool:
-        """Whether an instance that has failed is waiting, so that `review` must be called."""
+        """Whether a failed instance is waiting for a retry.
+
+        If so, the caller must call `review`.
+        """
         return any(each.attempt for each in self.waiting)
 
     @property
     def avoidance_reason(self) -> str:
-        """Which hosts the queued instances avoid, or "" if none."""
+        """A message that names the hosts that queued retries avoid, or "" if they avoid none."""
         hosts = [self._failed_hosts[each] for avoided in self.groups() for each in avoided]
         return describe_avoided(hosts) if hosts else ""
 
     @property
     def launch_waits(self) -> str:
-        """What the launched instances are waiting for on their agents, or ""."""
+        """A message about what launched instances are waiting for on their agents, or ""."""
         by_reason: dict[str, list[Instance]] = {}
         for each in self.live:
             if each.wait_reason:
@@ -285,7 +293,7 @@ class Job:
         return "; ".join(parts)
 
     def groups(self) -> dict[frozenset[str], int]:
-        """Return the number of queued instances by the agents that they avoid."""
+        """Count the queued instances, grouped by the set of agents that they avoid."""
         return self._queue.groups()
 
     def accepts(self, agent_id: str) -> bool:
@@ -368,31 +376,35 @@ class Job:
     # ---- Offers ----------------------------------------------------------
 
     def review(self, suitable: Collection[str] | None, now_s: float, *, gang: bool = False) -> None:
-        """Decide again which agents the retries avoid. See `Avoidance.avoided`."""
+        """Recompute which agents each queued retry avoids. See `Avoidance.avoided`."""
         self._suitable, self._now_s, self._gang = suitable, now_s, gang
         self._queue.regroup(self._avoided)
 
     def _avoided(self, instance: Instance) -> frozenset[str]:
-        # Until some instance has ended, the running instances may be servers, or may be waiting for
-        # this instance. Their agents may never become free, so only the last retry waits for them
-        # indefinitely.
+        # A retry may wait indefinitely for an agent that this job's other instances occupy. Allow
+        # that only for the last retry, or once some instance has ended. Until then, the running
+        # instances may never exit: they may be servers, or be waiting for this instance.
         last = instance.attempt == self.spec.retries
         patient = not self._gang and (last or self._counts[Stage.ENDED])
         occupied = self._occupied if patient else ()
         return self._avoidance.avoided(instance.index, self._now_s, self._suitable, occupied)
 
     def launch_group(self, offer: Offer, avoided: frozenset[str], count: int) -> list[TaskInfo]:
-        """Assign instances of one of the `groups` to an offer that has room for them."""
+        """Assign `count` queued instances that avoid the agents in `avoided` to an offer.
+
+        The offer must have room for the instances.
+        """
         capacity = OfferCapacity(offer)
         return [self._launch(self._queue.pop(avoided), capacity) for _ in range(count)]
 
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
         """Assign queued instances to offers, and return a decision for each offer.
 
-        At most `limit` instances are assigned. Reservations are used first. Machines that are due
-        for maintenance, and the surplus of agents with GPUs, get only what fits nowhere else. An
-        offer with a maximum task duration requires a time limit within it, and no offer is used if
-        the time limit reaches into its maintenance.
+        At most `limit` instances are assigned. Reserved resources are used first. Agents that are
+        due for maintenance, and the spare CPUs and memory of GPU agents, are used last.
+
+        An offer with a maximum task duration is used only if the job's time limit is within that
+        duration. An offer is skipped if the time limit overlaps the agent's maintenance.
         """
         capacities, wall_s = [OfferCapacity(offer) for offer in offers], self.wall_s()
         stay = int(max(0, len(self._queue) - limit))
@@ -408,12 +420,12 @@ class Job:
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
 
     def is_excluded(self, offer: Offer) -> bool:
-        """Return whether the time limit reaches into the maintenance of an offer's agent."""
+        """Return whether the job's time limit overlaps maintenance on the offer's agent."""
         agent_id, period = offer.agent_id.value, maintenance_in(offer)
         return self.maintenance.excludes(agent_id, offer.hostname, period, self.wall_s())
 
     def _pack(self, capacities: list[OfferCapacity], reserved: bool, stay: int) -> None:
-        # The agent ID breaks ties, so that separate commands choose the same agent.
+        # The agent ID breaks ties, so that separate `run` commands choose the same agent.
         for each in sorted(capacities, key=lambda c: (best_fit(c.remaining), c.agent_id)):
             while self._assign_one(each, reserved, stay):
                 pass
@@ -478,8 +490,8 @@ class Job:
     def _add_limits(self, task: TaskInfo, capacity: OfferCapacity) -> None:
         spec, offer, maintenance = self.spec, capacity.offer, capacity.maintenance
         limit_s = min(spec.time_limit_s or math.inf, self.cutoff_s())
-        # The master would refuse a task whose cutoff reaches into maintenance, as if that were its
-        # time limit. Without the cutoff, --failover-timeout still ends an abandoned task.
+        # Drop a limit that comes only from --timeout if it overlaps maintenance, because the master
+        # would refuse the task. --failover-timeout still ends an abandoned task.
         if not spec.time_limit_s and maintenance.excludes(self.wall_s(), limit_s + spec.grace_s):
             limit_s = math.inf
         if limit_s < math.inf:
@@ -573,7 +585,10 @@ class Job:
         )
 
     def _track_digest(self, status: TaskStatus) -> str:
-        """Record the job's image digest. Return a message for the first task that differs."""
+        """Record the job's image digest.
+
+        Return a message for the first task that reports a different digest.
+        """
         reported = status.container_status.image_digest
         self.image_digest = self.image_digest or reported
         conflict = "" if self._has_conflict else digest_conflict(self.image_digest, reported)
@@ -646,7 +661,7 @@ class Job:
         return self.live
 
     def is_stray(self, status: TaskStatus) -> bool:
-        """Return whether the status shows that a task that was reported lost is still alive."""
+        """Return whether a status comes from a live task that was earlier reported as lost."""
         instance = self._by_task.get(status.task_id.value)
         return (
             instance is not None
@@ -684,7 +699,7 @@ class OfferCapacity:
         self.tasks: list[TaskInfo] = []
 
     def fits(self, spec: Spec, reserved: bool) -> bool:
-        """Return whether an instance fits, and with `reserved` whether it uses a reservation."""
+        """Return whether an instance fits. With `reserved`, it must also use reserved resources."""
         if reserved:
             taken = take_any(self.remaining, spec.each) if self.remaining.has_reserved else None
             if taken is None or not taken.has_reserved:
@@ -702,7 +717,10 @@ class OfferCapacity:
         return self.take_exactly(wanted), ports
 
     def take_exactly(self, wanted: Resources) -> Resources:
-        """Remove an unreserved amount that fits, and return it with its reservations."""
+        """Take `wanted` from the offer, and return the exact resources, which may be reserved.
+
+        `wanted` must fit, and must name no reservations.
+        """
         taken = take_any(self.remaining, wanted)
         assert taken is not None
         self.remaining = self.remaining - taken

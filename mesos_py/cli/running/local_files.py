@@ -1,4 +1,4 @@
-"""The local files that a run uploads, and those that it probably should."""
+"""Choose the local files that a run uploads, and detect files that the user forgot to upload."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
 
 
 def _program_hint(program: str) -> str:
-    """Return why a command that starts with a local file may not have run, or ""."""
+    """Return a hint for a command whose program is a local file that was not uploaded, or ""."""
     path = PurePosixPath(program)
     here = shlex.quote(f"./{path.name}")
     if "/" not in program:

@@ -1,4 +1,4 @@
-"""What `mesos-py run` knows and says about announced maintenance. This module does no I/O."""
+"""Track and report scheduled maintenance for `mesos-py run`. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ _MAX_HOSTS: Final = 3
 
 
 class MaintenanceNotes:
-    """The agents that maintenance keeps a job away from, and the warnings that were given."""
+    """The agents that a job cannot use because of maintenance, and the warnings already shown."""
 
     def __init__(self, limit_s: float | None) -> None:
         self._limit_s = limit_s
-        # Host names and periods by agent ID.
+        # The host name and maintenance period of each excluded agent, by agent ID.
         self._excluded: dict[str, tuple[str, Maintenance]] = {}
         self._warned: set[Maintenance] = set()
 
     def excludes(self, agent_id: str, hostname: str, period: Maintenance, wall_s: float) -> bool:
-        """Return whether the job's time limit reaches into an agent's maintenance, and note it."""
+        """Return and record whether the job's time limit overlaps an agent's maintenance."""
         if period.excludes(wall_s, self._limit_s):
             self._excluded[agent_id] = hostname, period
             return True
@@ -38,7 +38,7 @@ class MaintenanceNotes:
         return min((each for each in ends if each > 0), default=math.inf)
 
     def wait_reason(self, wall_s: float) -> str:
-        """Return which hosts the time limit rules out, or "" if there are none."""
+        """Return a message naming the hosts whose maintenance overlaps the time limit, or ""."""
         rows = self._excluded.values()
         hosts = sorted({host for host, period in rows if period.is_pending(wall_s)})
         if not hosts:
@@ -47,7 +47,10 @@ class MaintenanceNotes:
         return f"--time-limit reaches into the maintenance of {', '.join(hosts[:_MAX_HOSTS])}{more}"
 
     def warning(self, hostname: str, period: Maintenance, wall_s: float) -> str:
-        """Return the warning for a task that has started, once per period, or else ""."""
+        """Return a warning that maintenance may interrupt a started task, or "".
+
+        Each maintenance period causes at most one warning.
+        """
         if self._limit_s is not None or not period.is_pending(wall_s) or period in self._warned:
             return ""
         self._warned.add(period)

@@ -12,7 +12,10 @@ T = TypeVar("T")
 
 
 class ReadyQueue(Generic[T]):
-    """Items grouped by the agents that they avoid, so that no offer has to scan them all."""
+    """A queue of items, grouped by the set of agents that each item avoids.
+
+    The groups avoid a scan of all items for every offer.
+    """
 
     def __init__(self, items: Iterable[T]) -> None:
         self._anywhere = deque(items)
@@ -23,7 +26,7 @@ class ReadyQueue(Generic[T]):
         return self._count
 
     def groups(self) -> dict[frozenset[str], int]:
-        """Return the number of items by the agents that they avoid."""
+        """Count the items, grouped by the set of agents that they avoid."""
         groups = {**self._avoiding, NO_AGENTS: self._anywhere}
         return {avoided: len(items) for avoided, items in groups.items() if items}
 
@@ -47,7 +50,7 @@ class ReadyQueue(Generic[T]):
         return group.popleft()
 
     def regroup(self, avoided_by: Callable[[T], frozenset[str]]) -> None:
-        """Sort all items into groups again."""
+        """Regroup all items by the agents that `avoided_by` now returns for each item."""
         items = [item for group in (*self._avoiding.values(), self._anywhere) for item in group]
         self.clear()
         for item in reversed(items):

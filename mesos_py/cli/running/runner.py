@@ -46,14 +46,14 @@ from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 from mesos_py.wait_reasons import WaitingLine, main_reason
 
 CONNECT_S: Final = 10.0
-# Tasks survive a disconnection of this length by default.
+# The default --failover-timeout: how long tasks keep running after the client disconnects.
 FAILOVER_S: Final = 600.0
 EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
-# The waits that agents report within this time share one line.
+# How long to collect agents' reasons for delayed launches, before printing them in one line.
 GATHER_WAITS_S: Final = 0.5
-# How long to wait for killed tasks after an interrupt, beyond their grace period. The teardown
-# kills any that remain.
+# How long to wait for killed tasks after an interrupt, beyond their grace period. Tearing down the
+# framework kills any remaining tasks.
 KILL_WAIT_S: Final = 60.0
 # How long to wait for killed tasks after --timeout. Must be below the `Deadline`'s grace period.
 TIMED_OUT_WAIT_S: Final = 4.0
@@ -67,7 +67,8 @@ REFUSE_S: Final = 3600.0
 RESTATE_S: Final = 0.25
 # How long new work waits for other offers before it uses a machine that is due for maintenance.
 LAST_RESORT_S: Final = 1.0
-# How often to check whether a gang is too large. Agents that start together join within this time.
+# How often to check whether a gang is too large for the cluster. The interval gives agents that
+# start together time to register.
 TOO_LARGE_S: Final = 1.0
 # Reconnect well within a short --failover-timeout, even if several addresses have to be tried.
 _TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
@@ -119,7 +120,8 @@ class Runner:
             self._logs, self._sink, self._warn, self._on_broken_pipe, prefix=settings.prefix
         )
         self._stdin = StdinForwarder(job, self._relay.write_input, self._on_stdin_failed)
-        # Tasks that cannot get their stdin. A kill is repeated if it may have been lost.
+        # Tasks to kill because forwarding stdin to them failed. The IDs are kept so that a kill
+        # request that may have been lost can be repeated.
         self._starved: set[str] = set()
         self._placement = settings.placement(job, settings.shared) if settings.shared else None
         self._signalled_at: float | None = None
@@ -129,13 +131,15 @@ class Runner:
         self._launch_waits_line = WaitingLine()
         self._warning = self._grace_warning = ""
         self._needs_timer: asyncio.TimerHandle | None = None
-        # Offers of machines that are due for maintenance, kept until the timer fires.
+        # Offers from agents that are due for maintenance. They are held until `_last_resort_timer`
+        # fires, in case better offers arrive.
         self._last_resort: dict[str, Offer] = {}
         self._last_resort_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
-        # The agents that could fit an instance, while retries wait and the cell state is known.
+        # The agents that are large enough for an instance. None unless a retry is waiting and the
+        # cell state is known.
         self._suitable: set[str] | None = None
-        # The groups of queued instances for which offers may have been declined.
+        # The groups of queued instances (see `Job.groups`) for which offers may have been declined.
         self._declined_for: set[frozenset[str]] = set()
         self._watchdog: Watchdog | None = None
 
@@ -177,7 +181,8 @@ class Runner:
             if self._review_timer is not None:
                 self._review_timer.cancel()
             if self._watchdog is not None:
-                # After an error, the client disconnects without a teardown.
+                # After an error, the client disconnects without removing its framework, so let the
+                # watchdog process remove it.
                 error = sys.exception()
                 left = isinstance(error, Exception) and not isinstance(error, FrameworkRemoved)
                 self._watchdog.close(teardown=left)
@@ -253,7 +258,7 @@ class Runner:
                 self._info(f"if this command is killed, tasks stay for --failover-timeout: {error}")
 
     def _review(self) -> None:
-        """Tell the job which agents could fit its retries, and repeat that while any waits."""
+        """Tell the job which agents are large enough for a retry. Repeats while any retry waits."""
         job, loop, shared = self._job, asyncio.get_running_loop(), self._settings.shared
         if self._review_timer is not None:
             self._review_timer.cancel()
@@ -507,7 +512,10 @@ class Runner:
         self._finished.set()
 
     async def _reject_oversized_gang(self) -> None:
-        """Fail if the gang can never fit, unless agents have yet to return after a failover."""
+        """Fail the run if the gang is too large for the cluster.
+
+        The check waits while agents have yet to re-register after a master failover.
+        """
         assert self._placement is not None
         while self._job.given_up is None:
             before = self._placement.too_large
@@ -560,7 +568,8 @@ class Runner:
         waiting = len(self._job.waiting)
         if waiting and self._waiting_line.update(text, asyncio.get_running_loop().time()):
             which = "" if len(self._job.instances) == 1 else f" for {waiting} more"
-            # Only an operator can end the wait for an image runtime, so --quiet shows it too.
+            # Report a missing image runtime even with --quiet, because the run waits until an
+            # operator provides one.
             runtime = required_runtime(self._job.spec.container)
             show = self._warn if runtime and runtime.description in text else self._info
             show(f"waiting{which}: {text}")

@@ -1,4 +1,4 @@
-"""Parse the options that carry secrets, which keep their values off the command line."""
+"""Parse the options that pass secrets without exposing the values on the command line."""
 
 from __future__ import annotations
 

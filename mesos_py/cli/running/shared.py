@@ -39,7 +39,7 @@ class SharedOptions:
 
 
 def offer_of(agent: CellAgent, resources: Resources) -> Offer:
-    """Present an agent's resources as an offer, which is what a `Job` launches on."""
+    """Wrap an agent's resources in an `Offer`, because `Job` launches tasks only on offers."""
     return Offer(
         agent_id=AgentID(value=agent.id),
         hostname=agent.hostname,
@@ -49,14 +49,14 @@ def offer_of(agent: CellAgent, resources: Resources) -> Offer:
 
 
 class SharedPlacement:
-    """The retry loop of one job, with one transaction open at a time.
+    """The placement of one job through transactions, with one transaction in flight at a time.
 
     Attributes:
         wait_reason: Why a gang does not fit, if the master cannot know.
         too_large: Why a gang that has not started would not fit even if its agents were idle.
-        preempting: Whether the open transaction counts on the resources of running tasks.
-        warning: What the user should know about the agents, or "".
-        poll_s: If positive, the interval at which to decide again although nothing has changed.
+        preempting: Whether the open transaction requires preempting running tasks.
+        warning: A warning for the user about the agents, or "".
+        poll_s: If positive, the interval at which to call `decide` even if nothing has changed.
     """
 
     poll_s = 0.0
@@ -71,7 +71,8 @@ class SharedPlacement:
         self.wait_reason = self.too_large = self.warning = ""
         self.preempting = False
         self._view = CellView({})
-        # The value of the topology's attribute on the agents of the latest transaction.
+        # The value of the --same or --prefer-same attribute on the agents of the latest
+        # transaction.
         self._value: str | None = None
 
     @property
@@ -81,7 +82,7 @@ class SharedPlacement:
 
     @property
     def recheck_s(self) -> float:
-        """The time after which to decide again although nothing has changed. May be infinite."""
+        """The delay after which to call `decide` even if nothing has changed. May be infinite."""
         return self.poll_s or self._job.maintenance.next_end_s(self._job.wall_s())
 
     def needs(self) -> list[Need]:
@@ -99,7 +100,11 @@ class SharedPlacement:
 
     @property
     def _is_pinned(self) -> bool:
-        """Whether members of a plain gang wait to rejoin the others, or to be retried singly."""
+        """Whether queued gang members are tied to the attribute value of the earlier placement.
+
+        This happens without --together, when other members still run or when failed members are
+        retried individually.
+        """
         job = self._job
         return bool(job.queued and (job.live or any(job.groups())))
 
@@ -114,7 +119,8 @@ class SharedPlacement:
         self._view = view = self._without_maintenance(view)
         refusals, member = self._backoff.refusals, job.spec.each if options.gang else EMPTY
         if options.preempt:
-            # A job that preempts by precedence ignores the master's bookings.
+            # A job that preempts lower-precedence tasks ignores which resources the master has set
+            # aside for waiting work.
             transaction = refusals.place(view, self._place)
         else:
             transaction = refusals.place_need(view, job.spec.name, self._place, member)
@@ -123,7 +129,7 @@ class SharedPlacement:
         return transaction
 
     def _without_maintenance(self, view: CellView) -> CellView:
-        """Return a view in which agents with maintenance within the time limit are inactive."""
+        """Return a view that marks agents inactive if their maintenance overlaps the time limit."""
         notes, wall_s = self._job.maintenance, self._job.wall_s()
         notes.forget()
         excluded = {
@@ -153,7 +159,7 @@ class SharedPlacement:
         return None
 
     def _groups(self, view: CellView, topology: Topology) -> Iterator[list[CellAgent]]:
-        """Yield groups of agents that share a value of the attribute, best group first."""
+        """Yield groups of agents that share a value of `topology.attribute`, best group first."""
         empty, members = self._transaction(view, gang=True), self._job.queued
         agents = list(empty.agents())
         if self._is_pinned:
@@ -167,7 +173,7 @@ class SharedPlacement:
         safe = [agent for agent in agents if not any(self._tier(view, agent))]
         yield from topology.groups(safe, free, members)
         yield from topology.groups(agents, free, members)
-        # A mere preference is no reason to preempt.
+        # Preempt tasks to satisfy --same, but not to satisfy --prefer-same.
         if self._options.preempt and not topology.is_preferred:
             yield from topology.groups(agents, lambda a: self._slots(empty.available(a)), members)
 
@@ -201,18 +207,25 @@ class SharedPlacement:
         return self._job.spec.slots_in(resources)
 
     def _tier(self, view: CellView, agent: CellAgent) -> tuple[int, ...]:
-        """Return a sort key that puts agents with maintenance or only a GPU surplus last."""
+        """Return a sort key that puts the least desirable agents last.
+
+        These are agents that are due for maintenance, and GPU agents of which the job may use only
+        spare CPUs and memory.
+        """
         is_due = maintenance_of(agent.unavailability).is_pending(self._job.wall_s())
         return is_due, view.is_surplus(agent)
 
     def _idle(self, view: CellView, role: str) -> dict[str, Resources]:
-        """Return what the job could use on each idle agent. Inactive agents may return."""
+        """Return the resources that the job could use on each agent if the agent were idle.
+
+        Inactive agents are included, because they may return to service.
+        """
         agents = (agent for agent in view if role in agent.roles and not view.is_surplus(agent))
         return {agent.id: for_role(agent.total, role, refines=True) for agent in agents}
 
     def _place_on(self, view: CellView) -> Transaction | None:
         job, options = self._job, self._options
-        # Failed members are retried separately, because each avoids its own agents.
+        # Failed members are retried separately, because each member may avoid different agents.
         gang = options.gang and not any(job.groups())
         transaction = self._transaction(view, gang=gang)
         limit = job.queued if gang else min(job.queued, MAX_BATCH, view.max_claims)
@@ -278,7 +291,7 @@ class SharedPlacement:
         text = f"{self._demand()}; {where} have {supply} when empty"
         if not closed:
             return text
-        # The cell state does not say which rule excludes an agent.
+        # List all possible causes, because the cell state does not say why an agent is excluded.
         rules = "do not match --host or are dedicated to another role"
         has_gpus = any(agent.total.plain.scalar("gpus") for agent in closed)
         if has_gpus and not self._job.spec.each.scalar("gpus"):
@@ -320,7 +333,8 @@ class SharedPlacement:
             )
         else:
             order = sorted(slots, key=lambda each: (tiers[each], best_fit(rooms[each]), each))
-        # Retries avoid some agents, so the first agents might not be enough for them.
+        # Truncate the agent list only if all queued instances avoid the same agents. Otherwise a
+        # retry might be unable to use any agent that is left.
         if len(job.groups()) <= 1:
             order = order[:limit] if job.spec.spread else _first_with_room(order, slots, limit)
         offers = [offer_of(view.agents[each], rooms[each]) for each in order]

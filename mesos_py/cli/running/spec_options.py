@@ -45,7 +45,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     is_default = words is stdio_options.DEFAULT_SHELL
     if shell and not words:
         raise InvalidValue("--shell", True, "needs a COMMAND")
-    # Without a command, registry/team/train:v2 gives the name "train".
+    # Without a command, name the run after the image: registry/team/train:v2 gives "train".
     source = words or re.split("[:@]", options["image"].rpartition("/")[2])
     name = options["name"] or ("shell" if is_default else default_name(source, shell=shell))
     if not name.strip() or len(name) > MAX_NAME:
@@ -56,7 +56,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
     container = stdio_options.with_terminal(to_run, container, options)
     set_directory(to_run, container, options)
     if options["image"] is not None and options["user"]:
-        # The framework's user alone does not override the image's.
+        # Set the user on the command, because the framework's user does not override the image's
+        # USER.
         to_run.user = options["user"]
     if container is not None:
         fit(to_run, container)
@@ -92,7 +93,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
 
 
 def charged(spec: Spec, *, quiet: bool) -> Spec:
-    """Raise an attached run to the minimum size, as the job scheduler does for a detached one."""
+    """Round a run's resources up to the minimum task size, as the job scheduler does."""
     from mesos_py.model.minimum_size import charged_size, rounding_notes
 
     for note in () if quiet else rounding_notes(spec.each):

@@ -1,6 +1,6 @@
 """Forwarding of stdin to the tasks of a run, through the master.
 
-Each call names its position in the stream, so a failed one is simply repeated.
+Each RPC includes its offset in the stream, so a failed RPC can safely be repeated.
 """
 
 from __future__ import annotations
@@ -19,15 +19,16 @@ from mesos_py.model.task_input import MAX_CHUNK_BYTES, with_data
 from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
 RETRY_S: Final = 0.5
-# Shared by all instances.
+# The limit on stdin bytes in flight, shared by all instances.
 _IN_FLIGHT_BYTES: Final = 16 << 20
 _MIN_CHUNK_BYTES: Final = 16 << 10
 
 
 class StdinForwarder:
-    """The copies of stdin to a job's tasks, if it has `-i`. Use from one loop, then `close`.
+    """A forwarder of stdin to a job's tasks, for `-i`. Use it from one event loop, then `close`.
 
-    A task never sees the end of an incomplete input. Instead, `fail(task_id, reason)` must kill it.
+    If forwarding fails, the task does not get EOF, which would make truncated input look complete.
+    Instead, the callback `fail(task_id, reason)` must kill the task.
     """
 
     def __init__(
@@ -44,12 +45,12 @@ class StdinForwarder:
         self._buffer = StdinBuffer(fd) if job.spec.stdin else None
         self._copies: dict[str, asyncio.Task[None]] = {}
         self._stopped = self.incomplete = False
-        # Restores the local terminal, while that is in raw mode.
+        # Set while the local terminal is in raw mode. Closing the stack restores the terminal.
         self._raw: contextlib.ExitStack | None = None
 
     @property
     def newline(self) -> str:
-        """The line ending that messages need at present."""
+        """The line ending for messages, which is CRLF while the terminal is in raw mode."""
         return "\n" if self._raw is None else "\r\n"
 
     def on_update(self, framework_id: str, task_id: str) -> None:
@@ -65,7 +66,7 @@ class StdinForwarder:
             self._buffer.wake()
 
     async def finish(self) -> None:
-        """Wait for the calls in progress, which may show that a task did not get its input."""
+        """Wait for the RPCs in progress, which may show that a task did not get its input."""
         await asyncio.gather(*self._copies.values(), return_exceptions=True)
 
     def stop(self) -> None:
@@ -94,10 +95,12 @@ class StdinForwarder:
 
     async def _copy(self, buffer: StdinBuffer, request: InputRequest) -> None:
         buffer.join(request.task_id)
-        # The first call has no data. It exposes an old agent, which gives tasks an empty stdin.
+        # The first RPC carries no data. It detects an agent of an older release, which would give
+        # the task an empty stdin.
         most = min(MAX_CHUNK_BYTES, _IN_FLIGHT_BYTES // len(self._job.instances))
         while (response := await self._send(request)) is not None and not response.closed:
-            # Size the chunk by what the task last accepted, because the rest must be sent again.
+            # Base the chunk size on how much the task last accepted, because bytes that it does not
+            # accept must be sent again.
             limit = min(most, max(_MIN_CHUNK_BYTES, 2 * (response.received - request.offset)))
             request.offset, data = response.received, None
             while data is None and not self._was_resized(request):
@@ -124,7 +127,8 @@ class StdinForwarder:
             except MesosPyError:
                 if not self._job.is_live(request.task_id):
                     return None
-                # Ctrl-C must be able to end the run while keys cannot be delivered.
+                # Leave raw mode while keystrokes cannot be delivered, so that Ctrl-C can end the
+                # run.
                 self._set_raw(False)
                 if len(request.data) > _MIN_CHUNK_BYTES:
                     request.data = request.data[:_MIN_CHUNK_BYTES]
@@ -138,7 +142,7 @@ class StdinForwarder:
             self._raw.close()
             self._raw = None
         elif self._raw is None and wanted and self._job.spec.is_session:
-            # Not every platform has termios.
+            # Import lazily, because not every platform has termios.
             from mesos_py.cli.commands.tasks.terminal import raw
 
             assert self._buffer is not None

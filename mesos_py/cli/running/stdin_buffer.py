@@ -19,7 +19,10 @@ _MEMORY_BYTES: Final = 4 << 20
 
 
 class StdinBuffer:
-    """A regular file, or a ring buffer that is filled from a pipe or terminal on demand."""
+    """A view of stdin that several readers can read at different offsets.
+
+    A regular file is read directly. A pipe or terminal is read into a ring buffer on demand.
+    """
 
     def __init__(self, fd: int, keep_bytes: int = KEEP_BYTES) -> None:
         self._fd = fd
@@ -34,7 +37,7 @@ class StdinBuffer:
         self._changed = asyncio.Event()
 
     def join(self, reader: str) -> None:
-        """Keep all data for a new reader. Raises Refused if some was already discarded."""
+        """Register a reader at offset 0. Raises Refused if some input was already discarded."""
         if self._size > self._keep:
             raise Refused(
                 f"it started after more than {format_size(self._keep)} of piped input; "
@@ -44,7 +47,7 @@ class StdinBuffer:
         self._watch()
 
     async def read(self, reader: str, offset: int, limit: int) -> bytes | None:
-        """Return data, b"" at its end, or None if woken without data.
+        """Return the data at `offset`, b"" at EOF, or None if woken before data is available.
 
         Raises OSError or Refused.
         """

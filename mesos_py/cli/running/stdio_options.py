@@ -24,7 +24,7 @@ DEFAULT_SHELL: Final = ("command -v bash >/dev/null && exec bash; exec sh",)
 def command_or_shell(
     context: click.Context, parameter: click.Parameter, words: tuple[str, ...]
 ) -> tuple[str, ...]:
-    """Return COMMAND, which only `-it` and `--image` make optional."""
+    """Return COMMAND or its default. COMMAND is optional only with `-it` or `--image`."""
     if words:
         return words
     if context.params.get("interactive") is True and context.params.get("tty") is True:
@@ -75,7 +75,7 @@ def with_terminal(
 
 
 def window_size() -> tuple[int, int]:
-    """Return the rows and columns of the local terminal, or the classic size."""
+    """Return the rows and columns of the local terminal, or a default size if there is none."""
     if os.name == "posix":
         from mesos_py.cli.commands.tasks.terminal import size
 
@@ -86,7 +86,10 @@ def window_size() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def warning_of_unread_stdin(program: str) -> Iterator[None]:
-    """Warn once if stdin holds data, before the block or, for a slow producer, after it."""
+    """Warn once if stdin has data that the tasks will not get.
+
+    The check runs before the `with` block, and again afterwards in case the producer is slow.
+    """
     text = "warning: tasks do not get your stdin; add -i to forward it, or </dev/null"
     if warned := has_data(0) or _follows_in_pipeline():
         click.echo(f"{program}: {text}", err=True)
@@ -96,7 +99,10 @@ def warning_of_unread_stdin(program: str) -> Iterator[None]:
 
 
 def _follows_in_pipeline() -> bool:
-    """Return whether a sibling process writes to stdin. A pipe from sshd or CI does not count."""
+    """Return whether stdin is a pipe from a sibling process, as in a shell pipeline.
+
+    A pipe from sshd or a CI runner does not count.
+    """
     with contextlib.suppress(OSError):
         own, parent = os.fstat(0), os.getppid()
         if stat.S_ISFIFO(own.st_mode):

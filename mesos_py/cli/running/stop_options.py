@@ -38,14 +38,14 @@ _OPTIONS: Final = (
 
 
 def stop_options(command: _Command) -> _Command:
-    """Add the options to a command."""
+    """Add the options that control how instances are stopped to a command."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
 
 
 def stopping_of(options: Mapping[str, Any]) -> Stopping:
-    """Read the options. Raises InvalidValue naming the option."""
+    """Build the `Stopping` settings from the options. Raises InvalidValue naming the option."""
     from mesos_py.cli.running.job import Stopping
     from mesos_py.model.stopping import parse_notice, stop_signal_name
 

@@ -1,7 +1,8 @@
-"""Teardown of the framework of a killed `mesos-py run`.
+"""Remove the framework of a `mesos-py run` process that was killed.
 
-The master cannot tell a dead client from a suspended one, and waits out the failover timeout for
-both. A local process can: the client's end of a pipe closes only when the client dies.
+The master cannot tell a dead client from a suspended client, so it waits for the failover timeout
+in both cases. A local watchdog process can tell the difference, because its pipe from the client
+closes only when the client dies.
 """
 
 from __future__ import annotations
@@ -12,13 +13,16 @@ import subprocess
 import sys
 from typing import Final
 
-# A shell waits, because an idle interpreter would cost every run time and memory.
+# Wait in a shell, because an idle Python interpreter would add time and memory to every run.
 _SCRIPT: Final = 'read -r line; exec "$@"'
 _TEARDOWN_S: Final = 10.0
 
 
 class Watchdog:
-    """A process that runs `mesos-py teardown` if this one dies. Raises OSError."""
+    """A child process that runs `mesos-py teardown` if its parent dies.
+
+    The constructor raises OSError.
+    """
 
     def __init__(self, master: str, framework_id: str) -> None:
         teardown = [sys.executable, "-P", "-m", "mesos_py.cli", "teardown", "--", framework_id]
@@ -27,7 +31,8 @@ class Watchdog:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            # The address can contain a password, which an argument would show to other users.
+            # Pass the address in the environment. It can contain a password, and other users can
+            # read command lines.
             env={**os.environ, "MESOS_PY_MASTER": master},
             # Signals for the client's process group must not reach the watchdog.
             start_new_session=True,

@@ -102,7 +102,8 @@ def _fetch_explanations(
         reason = "no match by id, name or id prefix; for older tasks, see `tasks --all`"
         raise NotFound("framework or task", subject, reason) from None
     except Conflict:
-        # The tasks of a job share its name.
+        # Several tasks match. The tasks of a job share the job's name, so explain their framework
+        # if they all have the same one.
         tasks = client.tasks(search=subject)
         owners = {each.framework_id.value for each in tasks if each.name == subject}
         if len(owners) != 1:
@@ -112,7 +113,7 @@ def _fetch_explanations(
 
 
 def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Framework]:
-    """Return why a job waits before it asks the master for anything, such as for `after`."""
+    """Return why a job is waiting before it requests resources, such as for a job dependency."""
     from mesos_py.model.job_requests import content_of, make_request
     from mesos_py.v1.operator_pb2 import Response
 
@@ -122,7 +123,7 @@ def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Fra
     try:
         job = content_of(client.call_jobs(make_request("GET", f"/jobs/{name}", {"limit": "0"})))
     except MesosPyError:
-        # The name may still be that of a task.
+        # Ignore the error, because the name may belong to a task instead of a job.
         return []
     if not job["waits"]:
         return []

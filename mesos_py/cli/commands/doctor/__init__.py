@@ -1,1 +1,1 @@
-"""The `mesos-py doctor` command, which gathers facts and then judges them."""
+"""The `mesos-py doctor` command, which inspects a cluster or a host and reports problems."""

@@ -1,4 +1,4 @@
-"""Judge the expiry and renewal of certificates. No I/O."""
+"""Check the expiry and renewal of certificates. No I/O."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import Final
 from mesos_py.cli.commands.doctor.facts import Probe, Unknown
 from mesos_py.cli.commands.doctor.verdicts import OK, PROBLEM, WARNING, Verdict, skipped
 
-# A daemon that renews its own certificate does so with 45 days left.
+# Automatic renewal happens 45 days before expiry, so a daemon that renews its certificate does not
+# reach these thresholds.
 EXPIRY_WARNING_DAYS: Final = 30
 EXPIRY_PROBLEM_DAYS: Final = 7
 
@@ -38,12 +39,12 @@ def expiry(expires_s: float, now_s: float, fix: str, authority: str = "") -> Ver
 
 
 def of_daemon(probe: Probe, now_s: float) -> Iterator[Verdict]:
-    """Judge the certificates that a master or an agent uses."""
+    """Check the certificates that a master or an agent uses."""
     metrics = {} if isinstance(probe.metrics, Unknown) else probe.metrics
     if isinstance(probe.expires_s, Unknown):
         yield skipped(probe.expires_s)
     elif probe.expires_s is not None:
-        # The daemon's copy of a CA can expire earlier than this host's.
+        # The daemon's copy of a CA certificate can expire earlier than the copy on this host.
         own_s = metrics.get("security_certificate_expiry_seconds", probe.expires_s)
         authority = "in the daemon's files" if own_s < probe.expires_s else probe.authority
         yield expiry(min(own_s, probe.expires_s), now_s, _RENEW_DAEMON, authority)

@@ -1,4 +1,4 @@
-"""Judge the facts and say what to fix. No I/O."""
+"""Evaluate the data that `doctor` has collected, and suggest fixes. No I/O."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ _CLUSTER_CHECKS: Final = (
 
 
 def check_host(host: Host) -> Iterator[Finding]:
-    """Judge whether this machine can run a daemon."""
+    """Check whether this machine can run a daemon."""
     yield Finding("cgroups", HERE, *_controllers(host.controllers))
     read_only = Verdict(PROBLEM, "the file system is read-only", _HEALTH_FIXES["work_dir"])
     yield Finding("disk", host.work_dir, *(read_only if host.read_only else _disk(host.disk)))
@@ -73,7 +73,7 @@ def check_host(host: Host) -> Iterator[Finding]:
 
 
 def check_identity(name: str, expires_s: float, authority: str, now_s: float) -> Finding:
-    """Judge the expiry of one of the caller's own certificate chains."""
+    """Check the expiry of one of the caller's own certificate chains."""
     verdict = certificates.expiry(expires_s, now_s, certificates.RENEW, authority)
     return Finding("certificate", name, *verdict)
 
@@ -86,7 +86,7 @@ def unusable_identity(error: str) -> Iterator[Finding]:
 
 
 def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[Finding]:
-    """Judge the daemons. Clocks, versions and policies are compared with the leader's."""
+    """Check the daemons. Clocks, versions and policies are compared with the leader's."""
     leaders = [each for each in cluster.masters if each.leading]
     leader = leaders[0] if leaders else Master("", Probe.missing(Unknown("no leader answers")))
     if cluster.error:
@@ -144,7 +144,8 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
     yield from registry.of_master(master, now_s)
     for verdict in tenants.of_master(probe):
         yield "tenants", verdict
-    # A master without --work-dir reports its process but no disk.
+    # Skip the disk check for a master without --work-dir, which reports process metrics but no disk
+    # metrics.
     if isinstance(metrics, Unknown) or "max_fds" not in metrics or "work_dir_inodes" in metrics:
         yield "disk", _disk(metrics)
     if not isinstance(metrics, Unknown) and (count := metrics.get("history_write_failures_total")):

@@ -71,7 +71,8 @@ class Survey:
             if leader is None:
                 return found
             if any(each.leading and each.probe.metrics is DENIED for each in found.masters):
-                # Skip the agents' metrics. Each agent would also deny access, and audit that.
+                # The leader denied access to its metrics, so skip the agents' metrics. Each agent
+                # would also deny access, and write an audit log entry.
                 self._prober.may_read_metrics = False
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
@@ -87,7 +88,7 @@ class Survey:
             return ()
 
     def _find_http_port(self, master: Master, others: Sequence[Master]) -> Master:
-        """Inspect a standby again if its HTTP port was unknown and another master reports it."""
+        """Inspect a standby again if its unknown HTTP port was reported by another master."""
         if master.probe.metrics is _NO_PORT:
             for candidate in (each for other in others for each in other.probe.candidates):
                 if candidate.address == master.address:
@@ -95,7 +96,7 @@ class Survey:
         return master
 
     def _inspect_unlisted(self, pool: ThreadPoolExecutor, listed: Sequence[Master]) -> list[Master]:
-        """Inspect the further masters that the listed ones have seen in the election."""
+        """Inspect the additional masters that the `listed` masters saw in the leader election."""
         seen = [each for master in listed for each in master.probe.candidates]
         present = {each.address for each in seen if each.present}
         unlisted = {each.address for each in seen}.difference(*(each.addresses for each in listed))
@@ -103,7 +104,8 @@ class Survey:
         return [
             replace(each, remembered=each.address not in present)
             for each in pool.map(self._inspect_master, sorted(unlisted))
-            # A leader of an older release does not report which candidate it is.
+            # Do not list the leader twice. A leader of an older release does not report its own
+            # election address, so it can look like an unlisted master.
             if not (each.leading and has_leader)
         ]
 
@@ -150,10 +152,10 @@ class Survey:
         return self._prober.probe("agent", Address(info.ip or info.hostname, info.http_port))
 
     def _call_back(self, client: OperatorClient, ids: list[str]) -> dict[str, str | Unknown]:
-        """Make the leader call one agent or all of them, and return the errors by agent ID."""
+        """Have the leader call agents to test their reachability. Return the errors by agent ID."""
         each_s = min(self._timeout_s, _MAX_CALLBACK_S)
         total_s = self._timeout_s + each_s * (len(ids) // _CALLBACK_BATCH + 1)
-        # The client divides its timeout among the masters that it may try.
+        # Multiply the timeout, because the client divides it among the masters that it may try.
         client.timeout_s = total_s * (len(self._where) + 1 if isinstance(self._where, list) else 2)
         try:
             usage = client.usage(agent_id=ids[0] if len(ids) == 1 else None, agents_s=each_s)

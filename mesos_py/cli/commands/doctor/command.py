@@ -90,7 +90,7 @@ def command(
 
 
 def _check_cluster(master: str, timeout_s: float, names: set[str] | None) -> Iterator[Finding]:
-    """Check the masters, and all agents or those that advertise one of `names`."""
+    """Check the masters and agents. With `names`, check only agents with such a host name or IP."""
     from mesos_py.cli.commands.doctor import checks
     from mesos_py.cli.commands.doctor.cluster import Survey
     from mesos_py.security.expiry import own_expiry
@@ -100,7 +100,8 @@ def _check_cluster(master: str, timeout_s: float, names: set[str] | None) -> Ite
     def is_wanted(record: Record) -> bool:
         return names is None or bool(names & {record.agent_info.ip, record.agent_info.hostname})
 
-    # Without a handler, Python prints connection warnings, which the `zookeeper` check replaces.
+    # Silence the connection warnings that Python prints if a logger has no handler. The `zookeeper`
+    # check reports the same problems.
     for logger in ("kazoo", f"{logs.ROOT}.zookeeper"):
         logging.getLogger(logger).addHandler(logging.NullHandler())
     try:

@@ -1,4 +1,4 @@
-"""What `doctor` has observed, before any judgement."""
+"""The data that `doctor` collects about a cluster or a host, as input for its checks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from mesos_py.v1 import operator_pb2 as op
 
 @dataclass(frozen=True)
 class Unknown:
-    """A fact that could not be observed, and how to make it observable."""
+    """A placeholder for a value that `doctor` could not read, with the reason and a fix."""
 
     reason: str
     fix: str = ""
@@ -31,7 +31,10 @@ class Offset(NamedTuple):
 
 
 class Candidate(NamedTuple):
-    """A master that is or was in the election. `own` marks the master that reports it."""
+    """A master that is or was in the leader election.
+
+    `own` is true if the entry describes the master that reported it.
+    """
 
     address: MasterAddress
     present: bool
@@ -47,11 +50,12 @@ class Probe:
     metrics: Values
     # Why the port did not answer, if it was tried.
     error: str = ""
-    # The subject of the CA that expires at `expires_s`, or "" if the daemon's certificate does.
+    # The subject of the CA that expires at `expires_s`, or "" if the daemon's own certificate
+    # expires first.
     authority: str = ""
-    # Whether the handshake failed because the daemon's chain has expired.
+    # Whether the TLS handshake failed because the daemon's certificate chain has expired.
     expired: bool = False
-    # What a master knows of ZooKeeper and the election.
+    # The ZooKeeper servers and election candidates that a master reports.
     members: Sequence[Member] = ()
     candidates: Sequence[Candidate] = ()
 
@@ -70,21 +74,21 @@ class Master:
     leading: bool = False
     error: str = ""
     address: Address | None = None
-    # Whether the master is known only because another one remembers it.
+    # Whether the master is known only because another master saw it in the election earlier.
     remembered: bool = False
     # Empty unless the caller may view the flags.
     flags: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def addresses(self) -> set[Address]:
-        """The address that was called, and the one that the master advertises."""
+        """The address at which `doctor` called the master, and the master's advertised address."""
         called = [] if self.address is None else [self.address]
         return {*called, *(each.address for each in self.probe.candidates if each.own)}
 
 
 @dataclass(frozen=True)
 class Agent:
-    """An agent. `callback_error` says why the leader could not call it, and is "" if it could."""
+    """An inspected agent. `callback_error` is the error of the leader's test call, or ""."""
 
     name: str
     record: op.Response.GetAgents.Agent
@@ -94,7 +98,7 @@ class Agent:
 
 @dataclass
 class Cluster:
-    """The daemons. `error` says why the leader could not be queried."""
+    """The inspected masters and agents. `error` says why the leader could not be queried."""
 
     masters: Sequence[Master] = ()
     agents: Sequence[Agent] = ()
@@ -114,6 +118,6 @@ class Host:
     max_fds: int
     controllers: Mapping[str, bool] | Unknown
     read_only: bool = False
-    # The packages of the programs that images need and that are not on PATH, by program.
+    # The programs for container images that are not on PATH, each mapped to the package to install.
     missing_image_tools: Mapping[str, str] = field(default_factory=dict)
     has_overlayfs: bool = True

@@ -13,7 +13,7 @@ MAX_LISTED: Final = 5
 
 
 class Status(StrEnum):
-    """The outcome of a check, in the order of the report."""
+    """The outcome of a check. The report lists the outcomes in this order."""
 
     OK = auto()
     SKIPPED = auto()
@@ -40,7 +40,7 @@ def exit_code(findings: Sequence[Finding]) -> Exit:
 
 
 def report(findings: Sequence[Finding], *, verbose: bool) -> Iterator[str]:
-    """Yield the report's lines, problems last. Its length is bounded unless `verbose`."""
+    """Yield the report's lines, with problems last. Long lists are truncated unless `verbose`."""
     for status in Status:
         groups: dict[tuple[str, str], list[Finding]] = defaultdict(list)
         for each in findings:

@@ -63,7 +63,7 @@ def _is_read_only(path: Path) -> bool:
 
 
 def _missing_image_tools() -> dict[str, str]:
-    # The agent runs as root, whose PATH has more than the caller's.
+    # Also search the sbin directories, because the agent runs as root and has them on its PATH.
     path = f"{os.environ.get('PATH', os.defpath)}:/usr/local/sbin:/usr/sbin:/sbin"
     return {tool: name for tool, name in _IMAGE_TOOLS.items() if not shutil.which(tool, path=path)}
 

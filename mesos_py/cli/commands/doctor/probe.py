@@ -45,7 +45,7 @@ class Prober:
         self.may_read_metrics = True
 
     def probe(self, kind: str, address: Address) -> Probe:
-        """Query a "master" or an "agent"."""
+        """Query a daemon's HTTP port. `kind` is "master" or "agent"."""
         try:
             with contextlib.closing(self._connection(address)) as connection:
                 connection.connect()
@@ -60,7 +60,10 @@ class Prober:
             return Probe.missing(NO_ANSWER, f"HTTP port {address.port}: {_describe(error)}")
 
     def diagnose(self, address: Address) -> Probe:
-        """Check a failing gRPC port for an expired chain, which grpcio does not always name."""
+        """Check whether a gRPC port fails because of an expired certificate.
+
+        grpcio's errors do not always give that cause.
+        """
         try:
             if self._context is not None:
                 self._handshake(address, self._context)
@@ -71,7 +74,8 @@ class Prober:
 
     def _expired(self, address: Address) -> Probe:
         """Find out whether the daemon's certificate or a CA has expired."""
-        # Only an unverified handshake reveals the chain. It sends no credentials and no request.
+        # Disable verification, because a failed handshake does not reveal the certificate chain.
+        # This is safe because no credentials and no request are sent.
         context = new_context(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -150,7 +154,10 @@ def _candidate(sample: Sample) -> Candidate:
 
 
 def _clock(connection: http.client.HTTPConnection) -> Offset | Unknown:
-    """Read the Date header, which needs no permission and which every release sends."""
+    """Measure a daemon's clock offset from the HTTP Date header.
+
+    Every release sends the header, and reading it needs no permission.
+    """
     sent_s = time.time()
     connection.request("GET", "/version")
     with connection.getresponse() as response:
@@ -161,7 +168,7 @@ def _clock(connection: http.client.HTTPConnection) -> Offset | Unknown:
     date = email.utils.parsedate_tz(response.getheader("Date", ""))
     if date is None:
         return Unknown("its response has no Date header")
-    # The header is rounded down to a second.
+    # The Date header is rounded down to a whole second, so assume the middle of that second.
     remote_s = email.utils.mktime_tz(date) + 0.5
     return Offset(remote_s - (sent_s + received_s) / 2, 0.5 + abs(received_s - sent_s) / 2)
 

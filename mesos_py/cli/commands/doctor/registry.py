@@ -1,4 +1,4 @@
-"""Judge a master's registry and its automatic backups. No I/O."""
+"""Check a master's registry and its automatic backups. No I/O."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Name the missing settings that protect tenants from each other. No I/O.
+"""Report missing settings that protect tenants from each other. No I/O.
 
-All are warnings, because a cluster with one trusted user needs none of these settings.
+All findings are warnings, because a cluster with one trusted user needs none of these settings.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _AGENT: Final = _DAEMON | {
 
 
 def of_master(probe: Probe) -> list[Verdict]:
-    """Judge a master's protections."""
+    """Check the master's settings that protect tenants from each other."""
     found = list(_missing(probe, _DAEMON))
     count = read(probe.metrics, "default_role_tenants")
     if not isinstance(count, Unknown) and count[0] > 1:
@@ -54,7 +54,7 @@ def of_master(probe: Probe) -> list[Verdict]:
 
 
 def of_agent(probe: Probe) -> list[Verdict]:
-    """Judge an agent's protections, except for cgroups, which have their own check."""
+    """Check the agent's settings that isolate tenants. A separate check covers cgroups."""
     found = list(_missing(probe, _AGENT))
     return found or [Verdict(OK, "has TLS, logins, default-deny, and process and disk limits")]
 

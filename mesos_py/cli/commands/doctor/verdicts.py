@@ -1,4 +1,4 @@
-"""The result of judging one fact, and helpers that all checks share. No I/O."""
+"""The result of a `doctor` check, and helpers that all checks share. No I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ HERE: Final = "this host"
 class Verdict(NamedTuple):
     status: Status
     message: str
-    # The report groups results by their fix, so a fix must not name its subject.
+    # Advice for the operator. The report groups results by this text, so it must not name a
+    # specific daemon.
     fix: str = ""
 
 

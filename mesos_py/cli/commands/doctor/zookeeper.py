@@ -1,4 +1,4 @@
-"""Judge the ZooKeeper servers and the masters' election. No I/O."""
+"""Check the ZooKeeper servers and the masters' election. No I/O."""
 
 from __future__ import annotations
 
@@ -41,13 +41,14 @@ _FAILURES: Final = {
 
 
 def check(cluster: Cluster, now_s: float) -> Iterator[Finding]:
-    """Judge each server once, from what the masters and this host have seen of it."""
+    """Check each ZooKeeper server, combining the observations of the masters and of this host."""
     views = {HERE: cluster.members} | {each.name: each.probe.members for each in cluster.masters}
     servers: dict[str, dict[str, Member]] = defaultdict(dict)
     for observer, members in views.items():
         for member in members:
             servers[member.address][observer] = member
-    # Observers can know one server by different names, so `servers` may count it twice.
+    # Take the ensemble size from the longest single list. `servers` counts a server twice if two
+    # hosts know it by different names.
     size = max(map(len, views.values()))
     for address, seen in servers.items():
         name = f"zookeeper {address}"
@@ -95,7 +96,8 @@ def _election(cluster: Cluster, leader: Master, size: int) -> Iterator[Finding]:
             fix = "Check this master's --zk, and its connection to ZooKeeper in its log."
             message = "is not in the election, so it cannot take over"
             yield Finding("reachability", master.name, WARNING, message, fix)
-    # After all masters have restarted, none remembers a master that did not return.
+    # Infer a missing master from the number of ZooKeeper servers. Once the other masters have
+    # restarted, none of them remembers a master that stayed down.
     if (count := len(cluster.masters)) < min(size, _USUAL_MASTERS):
         message = f"found {size} ZooKeeper servers, but only {count} master{'s' * (count > 1)}"
         fix = "Start any master that is down. To check for each one, list them all in --master."

@@ -213,13 +213,13 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
 
 def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
-        # DirectoryLock creates the directory, which all users must be able to enter, and fails if
-        # another local cluster is using it.
+        # DirectoryLock creates the directory, and fails if another local cluster is using it. Set
+        # the umask so that all users can enter the directory.
         umask = os.umask(0o022)
         DirectoryLock(plan.work_dir)
         os.umask(umask)
         return Cluster(plan, keeper, plan.work_dir.absolute()).run()
-    # Unlike rmtree, this also removes the read-only directories of tasks.
+    # Unlike rmtree, TemporaryDirectory also removes read-only directories that tasks create.
     with tempfile.TemporaryDirectory(prefix="mesos-py-local-", ignore_cleanup_errors=True) as name:
         # Tasks may run as other users: they must reach their sandboxes.
         Path(name).chmod(0o755)
@@ -281,7 +281,8 @@ class Cluster:
         master = f"{LOOPBACK}:{_read_port(self._port_file('master'))}"
         if self._supervisor.asked is None:
             if self._plan.secure:
-                # With --port 0, the port is known only now.
+                # Record the address after the master has started, because --port 0 chooses the port
+                # at start-up.
                 identities.record_master(self._security_dir, master)
             for number, part in enumerate(parts, 1):
                 first = self._plan.agent_http_port

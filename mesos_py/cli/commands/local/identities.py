@@ -45,9 +45,10 @@ def prepare(directory: Path, agents: int) -> None:
 
 
 def record_master(directory: Path, master: str) -> None:
-    """Make `master` the default of the identities in `directory` and of those issued later.
+    """Set the default master address of current and future identities in `directory`.
 
-    A location other than one loopback port was chosen with `security issue --master`, and stays.
+    Only a single loopback address is replaced. Any other value is kept, because the user chose it
+    with `security issue --master`.
     """
     authority = Authority(directory)
     if _is_stale(authority.master, master):

@@ -110,7 +110,8 @@ class Keeper:
             process = subprocess.Popen(argv, env=env, preexec_fn=before_exec)  # noqa: PLW1509 (no threads here)
         else:
             with log.open("ab") as out:
-                # Keep the log private: it names everyone's tasks, and other users can reach it.
+                # Make the log private, because it names every user's tasks and other users can
+                # enter its directory.
                 os.fchmod(out.fileno(), 0o600)
                 process = subprocess.Popen(
                     argv,

@@ -1,4 +1,4 @@
-"""Conversion of advance reservations from command-line options, and to rows."""
+"""Build advance reservations from command-line options, and format them as table rows."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1.calendar_pb2 import Reservation, Status
 
-# A start that has only just passed is meant as "now". An earlier one is probably mistyped.
+# A start time up to this far in the past means "now". An earlier time is probably a typo.
 _START_TOLERANCE_S: Final = 300.0
-# The options of `calendar create` by the field of the reservation that they set.
+# A map from each reservation field to the `calendar create` option that sets it.
 OPTIONS: Final = {"name": "NAME", "attributes": "--attribute"} | {
     each: f"--{each}" for each in ("role", "start", "end", "lead", "hosts", "resources", "count")
 }

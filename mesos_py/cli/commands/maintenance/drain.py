@@ -78,7 +78,10 @@ def command(
 
 
 def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:
-    """Poll until `blocker` returns "", and print each new result as that of the command `name`."""
+    """Poll until `blocker` returns "", and print each new reason for waiting.
+
+    `name` is the command name that prefixes the messages.
+    """
     last_blocker = ""
     unreachable_since_s: float | None = None
     while True:

@@ -1,4 +1,4 @@
-"""What `drain` and `maintenance start` share: the time that services get to leave an agent."""
+"""The deadline for moving services off an agent, shared by `drain` and `maintenance start`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ deadline_option: Final = click.option(
 
 
 def seconds_allowed(deadline_s: float | None, *, force: bool) -> float:
-    """Combine --deadline and --force. Raises InvalidValue if both are given."""
+    """Return how long services may take to move, from --deadline or --force.
+
+    Raises InvalidValue if both options are given.
+    """
     if deadline_s is None:
         return 0.0 if force else DEFAULT_DEADLINE_S
     if force:
@@ -39,14 +42,14 @@ def seconds_allowed(deadline_s: float | None, *, force: bool) -> float:
 
 
 def require_support(agent: Response.GetAgents.Agent, deadline_s: float | None) -> None:
-    """Raise InvalidValue if the master that listed an agent would ignore a given --deadline."""
+    """Raise InvalidValue if --deadline is given, but the master is too old to support it."""
     if deadline_s and agent.state == "connected" and not agent.HasField("service_instances"):
         reason = "needs a master of release 0.4.0 or later; this one would kill all tasks at once"
         raise InvalidValue("deadline", duration_text(deadline_s), reason)
 
 
 class Services:
-    """Descriptions of the service instances on some agents."""
+    """A formatter of progress messages about the service instances on draining agents."""
 
     def __init__(self, client: OperatorClient) -> None:
         self._client = client
@@ -54,7 +57,7 @@ class Services:
         self._names = ""
 
     def announcement(self, agents: Sequence[Response.GetAgents.Agent], within_s: float) -> str:
-        """Say what a drain that has just begun waits for, and what happens at its deadline."""
+        """Return a note on what a new drain waits for, and what happens at its deadline."""
         return (
             f"note: {self._describe(agents)} may take up to {duration_text(within_s)} to move, and"
             " other tasks run until then. At that deadline, all tasks are stopped, even if that"

@@ -98,7 +98,7 @@ def schedule(
 def _note_mistakes(
     client: OperatorClient, scheduled: Iterable[Window], down: Iterable[MachineID] = ()
 ) -> None:
-    """Print notes about windows that have ended and host names that no agent has."""
+    """Print notes about maintenance windows that have ended and host names that no agent has."""
     from mesos_py.cli.commands.maintenance import windows
 
     try:
@@ -149,8 +149,8 @@ def start(
         try:
             _empty_agents(client, named, within_s, deadline_s)
         except Forbidden as error:
-            # Without --deadline, only warn, because earlier releases did not need the right to
-            # drain.
+            # Without --deadline, only warn. In earlier releases, this command did not require the
+            # permission to drain agents.
             if deadline_s is not None:
                 raise
             text = f"mesos-py: warning: not waiting for tasks to end: {error.message}"
@@ -162,14 +162,15 @@ def start(
 def _empty_agents(
     client: OperatorClient, named: list[MachineID], within_s: float, deadline_s: float | None
 ) -> None:
-    """Drain the machines' agents that run tasks, and wait until those tasks have exited."""
+    """Drain the busy agents on the named machines, and wait until their tasks have exited."""
     from mesos_py.cli.commands.maintenance import drain, windows
 
     def agents() -> list[Response.GetAgents.Agent]:
         return [a for a in client.agents() if any(windows.is_on(m, a.agent_info) for m in named)]
 
     def unregistered(listed: list[Response.GetAgents.Agent]) -> str:
-        # After a failover, an agent is expected until it has told the new leader what it runs.
+        # After a failover, an agent is in the state "expected" until it has reported its tasks to
+        # the new leader.
         return "the agents to register" if any(a.state == "expected" for a in listed) else ""
 
     def blocker() -> str:

@@ -146,9 +146,9 @@ def likely_mistakes(
     hostnames: Iterable[str] | None,
     now: float,
 ) -> Iterator[str]:
-    """Describe windows that have ended, and machines that match none of the agents' `hostnames`.
+    """Yield notes on maintenance windows that have ended, and on machines that match no agent.
 
-    Machines that are `down` are skipped, and so are host names if `hostnames` is None.
+    Machines in `down` are skipped. If `hostnames` is None, host names are not checked.
     """
     known = {name for each in hostnames or () for name in agent_names(each.lower())}
     skipped, unknown, ended = {_key(each) for each in down}, [], []
@@ -177,7 +177,7 @@ def _some(names: list[str]) -> str:
 def from_json(data: bytes, warn: Callable[[str], None] = warnings.warn) -> Schedule:
     """Parse a maintenance schedule in Mesos JSON format. Raises InvalidValue.
 
-    Like the HTTP API, this skips unknown members, but it calls `warn` for each.
+    Unknown JSON keys are ignored, as in the HTTP API. `warn` is called for each unknown key.
     """
     if len(data) > textfiles.MAX_BYTES:
         raise InvalidValue("schedule", "the file", f"is larger than {textfiles.MAX_BYTES} bytes")
@@ -202,7 +202,10 @@ def from_json(data: bytes, warn: Callable[[str], None] = warnings.warn) -> Sched
 
 
 def _unknown_members(value: object, kind: Any, prefix: str) -> Iterator[str]:
-    """Yield the paths that the descriptor `kind` lacks. Raise InvalidValue for a misspelling."""
+    """Yield the paths of JSON keys that the protobuf descriptor `kind` does not define.
+
+    Raises InvalidValue if a key looks like a misspelled field.
+    """
     for item in value if isinstance(value, list) else [value]:
         for name, member in item.items() if isinstance(item, dict) else ():
             field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)

@@ -84,7 +84,8 @@ def _apply(directory: Path, master: str | None, wait_s: float, *, force: bool = 
     files = _policy_in(directory)
     text = files.read()
     with connect(directory, master) as client:
-        # Agents that the policy disconnects, as at the end of a CA rotation, are awaited too.
+        # Remember the connected agents, to wait for them even if the new policy disconnects them.
+        # That happens at the end of a CA rotation, for example.
         expected = {row["id"] for row in _agents(client) if row["state"] == "connected"}
         summary = _replace(client, directory, text, force=force)
         files.remember(text)
@@ -108,7 +109,7 @@ def _apply(directory: Path, master: str | None, wait_s: float, *, force: bool = 
 def _replace(
     client: OperatorClient, directory: Path, text: PolicyText, *, force: bool, attempts: int = 3
 ) -> Summary:
-    """Apply `text`, unless the policy in force has changes that the directory lacks."""
+    """Apply the policy `text`, unless the cluster's policy has changes that the directory lacks."""
     found = client.security_policy()
     revision = found.revision
     unknown = _policy_in(directory).unknown_parts(_text_of(found), text)
@@ -121,7 +122,8 @@ def _replace(
     try:
         return client.apply_security_policy(*text, if_version=revision.version)
     except Conflict as error:
-        # A leader that reads this directory applies its files by itself.
+        # Retry on a version conflict. A leader that reads this directory may just have applied the
+        # files by itself.
         if error.fields.get("field") != "if_version" or attempts == 1:
             raise
     return _replace(client, directory, text, force=force, attempts=attempts - 1)
@@ -219,7 +221,7 @@ def _is_current(row: Row) -> bool:
 
 
 def _pending(agents: Sequence[Row], expected: Collection[str]) -> bool:
-    """Return whether an agent can be expected to receive the policy soon."""
+    """Return whether any agent still lacks the new policy and is likely to receive it soon."""
     behind = (row for row in agents if row["policy"] is not None and not _is_current(row))
     return any(
         row["policy"]["version"] is not None

@@ -61,7 +61,8 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
         raise NotFound("principal", name, reason)
     for each in authority.revoke(name, only):
         click.echo(f"Revoked {each.kind} {each.id} of {name}.")
-    # Only warn of a lockout, because a stolen credential must be revocable, even with damaged ACLs.
+    # Only warn if no administrator is left. Revoking a stolen credential must always succeed, even
+    # if the ACLs are damaged.
     with contextlib.suppress(InvalidValue):
         if authority.authorizer().is_administrator(name):
             reports.warn_of_lockout(authority)
@@ -99,7 +100,10 @@ def _revoke_agent(authority: Authority, host: str, *, force: bool) -> None:
 
 
 def _withdraw_roles(authority: Authority, name: str) -> None:
-    """Keep the principal's jobs, which need no credential, from launching tasks."""
+    """Remove a principal's right to register frameworks, so that its jobs launch no more tasks.
+
+    Revoking credentials is not enough, because stored jobs run without them.
+    """
     action = Action.REGISTER_FRAMEWORKS
     try:
         with authority.ca.locked():

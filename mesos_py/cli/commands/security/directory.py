@@ -1,4 +1,4 @@
-"""The DIR argument of the security commands, and the reports that follow a change to it."""
+"""The DIR argument of the security commands, and the messages printed after DIR changes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def open_authority(directory: Path) -> Authority:
 
 
 def policy_changed(authority: Authority) -> None:
-    """End a command that changed DIR/policy."""
+    """Remind the user to apply the changed policy, unless the command was given --apply."""
     if not click.get_current_context().meta.get(APPLIES):
         apply = f"mesos-py security apply {quoted(authority.directory)}"
         click.echo(f"The policy changed. Send it to a running cluster with: {apply}")

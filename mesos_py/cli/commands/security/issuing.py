@@ -182,10 +182,13 @@ def issue(
 
 
 def _for_managed_cluster(name: str, asked: Selection, *, is_tenant: bool) -> Selection:
-    """Give a new tenant of a cluster from `setup` its own role, and with the role its own share."""
+    """Adjust the requested rights for a cluster that `mesos-py setup` created.
+
+    By default, a new tenant gets a role of its own, and thereby its own fair share.
+    """
     if name == members.MASTER:
-        # Every master can issue certificates for this name, and would gain any rights granted to
-        # it.
+        # Reserve this name. Every master can issue certificates for it, so every master would gain
+        # the rights that are granted to the name.
         raise InvalidValue("name", name, "is reserved; use `mesos-py setup token --master HOST`")
     if asked.users and not (asked.roles or asked.admin or is_tenant):
         return asked._replace(roles=[check_role("name", name)])

@@ -92,7 +92,8 @@ def remove_rights(
         if acls != before:
             with authority.editing_acls() as current:
                 current.update(acls)
-            # A new CRL number marks copies of the policy that still have the rights as older.
+            # Revoke nothing, but increase the CRL number. Copies of the policy that still grant the
+            # rights are then recognized as older.
             authority.ca.revoke(())
             if any(each.principal == name for each in authority.issued()):
                 _reset_defaults(authority, name)
@@ -114,7 +115,8 @@ def _remove(acls: dict[str, Any], name: str, selection: Selection) -> list[str]:
     }
     before = dict(acls)
     is_admin = rights.authorizer_of(acls).is_administrator(name)
-    # Both --metrics and --admin grant view_containers. Keep that right if only one is removed.
+    # Both --metrics and --admin grant view_containers. Keep that right if only one of the two
+    # options is removed.
     has_metrics = _removed(acls, name, {Action.GET_ENDPOINTS: [actions.METRICS]}) != acls
     if selection.admin and has_metrics and not selection.metrics:
         selected["--admin"] = {each: None for each in Action if each is not Action.VIEW_CONTAINERS}
@@ -138,7 +140,7 @@ def _removed(acls: dict[str, Any], name: str, unwanted: grants.Grants | None) ->
 
 
 def _require_administrator(authority: Authority, name: str, acls: dict[str, Any]) -> None:
-    """Raise Refused if `acls` would take the rights of the last administrator."""
+    """Raise Refused if `acls` would remove the rights of the last administrator."""
     was_admin = authority.authorizer().is_administrator(name)
     is_admin = rights.authorizer_of(acls).is_administrator(name)
     if was_admin and not is_admin and not authority.administrators() - {name}:

@@ -37,7 +37,8 @@ class Selection(NamedTuple):
     def to_grant(self, name: str, *, is_tenant: bool = False) -> grants.Grants:
         """Return the rights that `issue` adds. Raises InvalidValue.
 
-        A principal that `is_tenant` already has a role, so it does not get `*` by default.
+        If `is_tenant` is true, the principal already has a role and does not get the role `*` by
+        default.
         """
         if self.roles and not (self.users or self.reserve or is_tenant):
             raise InvalidValue("--role", self.roles[0], "requires --run-as or --reserve")
@@ -88,7 +89,8 @@ class Selection(NamedTuple):
 def update_defaults(authority: Authority, name: str, asked: Selection) -> Defaults:
     """Give an identity a default role and user that its rights allow, and return its defaults.
 
-    The first requested value wins, then the previous default, then the only allowed value.
+    The order of preference is: the requested values, the previous default, and the value that the
+    ACLs allow if they allow exactly one.
     """
     acls, before = authority.acls(), authority.defaults_of(name)
     held, authorizer = rights.rights_of(acls, name), rights.authorizer_of(acls)

@@ -84,7 +84,8 @@ def _configure(
     stored = agent.settings.get("hostname")
     if token is None and not stored:
         raise InvalidValue("--join", "", "is required, because this host has no agent yet")
-    # With a token, compare the host's own name, which differs on a clone of another agent's disk.
+    # With a join token, default to the host's actual name instead of the stored name. A mismatch
+    # reveals a host that was cloned from another agent's disk.
     name = checked_host("--name", name or (socket.gethostname() if token else str(stored)))
     if stored and name != stored:
         raise Conflict(
@@ -109,7 +110,7 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
         agent.write(agent.directory / KEY_FILE, agent.own_key())
         agent.start()
         return
-    # Nothing is written before a master has accepted this host.
+    # Get the certificate first, so that nothing is written unless a master accepts this host.
     key, reply = _obtain(agent, token, wait_s)
     agent.settings["master"] = configs.master_at(reply.masters)
     agent.settings["renew-from"] = [str(Address(each, HTTP_PORT)) for each in reply.masters]
@@ -136,7 +137,11 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
 
 
 def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[bytes, client.Reply]:
-    """Return a key and its certificate, by renewing if possible, and otherwise by joining."""
+    """Return a key and its certificate.
+
+    Renew the existing certificate if possible, and otherwise request a new certificate with the
+    join token.
+    """
     read = agent.host.read
     key = read(agent.directory / KEY_FILE)
     masters = [parse_address(each, "renew-from") for each in agent.settings.get("renew-from", ())]
@@ -169,7 +174,10 @@ def _is_pem(pem: bytes) -> bool:
 
 
 def _request(masters: Sequence[Address], ca: bytes, body: bytes, wait_s: float) -> client.Reply:
-    """Retry until a master answers, so that masters and agents can be set up at the same time."""
+    """Request a certificate, retrying for up to `wait_s` until a master answers.
+
+    The retries allow masters and agents to be set up at the same time.
+    """
     deadline_s, reported = time.monotonic() + wait_s, ""
     while True:
         try:
@@ -184,7 +192,7 @@ def _request(masters: Sequence[Address], ca: bytes, body: bytes, wait_s: float) 
 
 
 def _is_as_good(old_pem: bytes, reply: client.Reply) -> bool:
-    """Return whether the agent can keep its certificate, so that a repeated run changes nothing."""
+    """Return whether the agent can keep its old certificate, which makes `setup` idempotent."""
     if not _is_pem(old_pem):
         return False
     old, new = (
@@ -203,7 +211,7 @@ def _undo(agent: Daemon, *, force: bool) -> None:
                 "tasks may still run on this agent; move them with `mesos-py drain "
                 f"{agent.settings['hostname']}`, or kill them with --force"
             )
-        # SIGUSR1 makes the agent stop its tasks in order and leave the cluster.
+        # SIGUSR1 makes the agent stop its tasks gracefully and leave the cluster.
         drop_in = host.root / f"run/systemd/system/{agent.name}.service.d/undo.conf"
         try:
             host.write(drop_in, b"[Service]\nKillSignal=SIGUSR1\n")
@@ -212,7 +220,8 @@ def _undo(agent: Daemon, *, force: bool) -> None:
         finally:
             host.remove(drop_in)
         if (agent.work_dir / "checkpoint.sqlite").exists():
-            # An agent that was not running has left its tasks and its ID behind.
+            # A remaining checkpoint means that the agent was not running when it was told to stop.
+            # Clean up its tasks and its agent ID.
             flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
             host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
     agent.uninstall()

@@ -1,4 +1,4 @@
-"""What the services of masters and agents have in common: a configuration file and an identity."""
+"""Manage the configuration file and credentials of a master's or an agent's systemd service."""
 
 from __future__ import annotations
 
@@ -33,12 +33,15 @@ def listen_ip(name: str) -> str:
 
 
 def new_key() -> bytes:
-    """Generate a key. A host that joins again needs one, because its old key may be stolen."""
+    """Generate a private key. A rejoining host needs a new key, in case its old key was stolen."""
     return certificates.pem_of_key(certificates.new_key())
 
 
 class Daemon(Service):
-    """The service of a master or an agent. Raises Conflict for a manual installation."""
+    """The systemd service of a master or an agent.
+
+    The constructor raises Conflict if the daemon was installed manually.
+    """
 
     def __init__(self, host: Host, kind: str, account: str) -> None:
         super().__init__(host, kind, account)
@@ -120,7 +123,7 @@ class Daemon(Service):
         return pem
 
     def require_same_cluster(self, ca: str) -> None:
-        """Raise Conflict if the daemon trusts none of the authorities in a token."""
+        """Raise Conflict if the daemon trusts none of the CAs in a join token."""
         offered = certificates.parse_certificates("--join", "the token", ca.encode())
         with contextlib.suppress(InvalidValue):
             pem = self.host.read(self.directory / CA_FILE)
@@ -131,7 +134,7 @@ class Daemon(Service):
                 )
 
     def write_policy(self, policy: Mapping[str, str]) -> None:
-        """Write the missing policy files. Later versions come from the leader, not from files."""
+        """Write any missing security policy files. The daemon gets updates from the leader."""
         self.host.make_directory(self.directory / POLICY_DIR, self.account)
         for part, name in POLICY_FILES.items():
             path = self.directory / POLICY_DIR / name
@@ -140,7 +143,7 @@ class Daemon(Service):
     # --- Installation ----------------------------------------------------------------------------
 
     def install(self, writable: Path | None = None) -> None:
-        """Write the unit, the configuration and the rotation of the audit log.
+        """Write the systemd unit, the configuration file and the audit log's logrotate rules.
 
         `writable` is a directory outside the work directory to which the daemon must write.
         """
@@ -149,13 +152,13 @@ class Daemon(Service):
             f"MountsFor=/var/lib/mesos-py/{self.kind}": f"MountsFor={self.work_dir}",
         }
         if writable is not None:
-            # The dash lets the daemon start while the directory's file system is away.
+            # The "-" prefix lets the daemon start while the directory's file system is not mounted.
             replacements["[Service]"] = f"[Service]\nReadWritePaths=-{writable}"
         self.write_unit(replacements)
         if writable is not None and not writable.exists():
             self.host.run("install", "-d", "-m", "700", "-o", self.account, str(writable))
             self.request_restart()
-        # An unchanged file keeps the operator's comments.
+        # If no setting changed, reuse the file's text to preserve the operator's comments.
         is_same = self.settings == self._stored
         text = self.host.read(self.config_file) if is_same else self._config_text().encode()
         self.write(self.config_file, text)

@@ -21,7 +21,7 @@ import click
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 
-# The directories that ProtectHome and PrivateTmp hide from the services.
+# The directories that systemd's ProtectHome and PrivateTmp settings hide from the services.
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 
 
@@ -46,7 +46,7 @@ class Host:
 
     @contextlib.contextmanager
     def changing(self, *, dry_run: bool) -> Iterator[None]:
-        """Check that `setup` can work here, and exclude other runs. Raises MesosPyError."""
+        """Check the prerequisites of `setup`, and lock out concurrent runs. Raises MesosPyError."""
         self.dry_run, self._has_changed = dry_run, False
         with contextlib.ExitStack() as stack:
             if not dry_run:
@@ -64,7 +64,10 @@ class Host:
             raise Refused("this host does not run systemd; see the manual installation guide")
 
     def announce(self, change: str) -> bool:
-        """Print a change, and return whether to make it."""
+        """Print a planned change.
+
+        Return True if the caller should make it, or False in a dry run.
+        """
         self._has_changed = True
         click.echo(f"would {change}" if self.dry_run else change)
         return not self.dry_run
@@ -72,7 +75,7 @@ class Host:
     # --- Commands and accounts -------------------------------------------------------------------
 
     def execute(self, *command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command without printing it, also in a dry run."""
+        """Run a command without printing it. The command runs even in a dry run."""
         # `su` without a dash leaves the sbin directories out of the PATH.
         env = {**os.environ, "PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"}
         try:
@@ -139,17 +142,17 @@ class Host:
             return b""
 
     def has(self, path: Path, data: bytes, group: str | None) -> bool:
-        """Return whether a file is as `write` would leave it."""
+        """Return whether a file already has the content and permissions that `write` would set."""
         return self._has_access(path, _file_mode(group), group) and self.read(path) == data
 
     def write(self, path: Path, data: bytes, group: str | None = None) -> None:
-        """Write a file that everyone can read, or with `group`, only root and that group."""
+        """Write a world-readable file. With `group`, only root and that group can read the file."""
         if not self.has(path, data, group) and self.announce(f"write {path}"):
             write_atomically(path, data, mode=0o600, durable=True)
             self._set_access(path, _file_mode(group), group)
 
     def make_directory(self, path: Path, group: str | None = None) -> None:
-        """Create a directory that is open to the same users as a file from `write`."""
+        """Create a world-readable directory. With `group`, only root and that group have access."""
         mode = {None: 0o755, "root": 0o700}.get(group, 0o750)
         if not self._has_access(path, mode, group) and self.announce(f"create {path}"):
             path.mkdir(mode, parents=True, exist_ok=True)

@@ -28,7 +28,8 @@ from mesos_py.security.joining.token import JoinToken, parse_token
 from mesos_py.security.tls import certificates
 
 ACCOUNT: Final = "mesos-py"
-# The master's token stays on the host, so that a later run can check and repair every file.
+# The master's join token stays on the host, so that a later `setup master` can check and repair
+# every file.
 _TOKEN_FILE: Final = "join.token"
 _MANAGED: Final = (
     *("zk", "issuer-file", "issuer-masters", "tls-cert-file"),
@@ -91,7 +92,7 @@ def command(
 
 
 def _choose_token(master: Daemon, given: JoinToken | None) -> JoinToken:
-    """Return the given token if this host may use it, or else the token of the last run."""
+    """Return the given join token if this host may use it. Defaults to the stored token."""
     path, stored = master.directory / _TOKEN_FILE, None
     with contextlib.suppress(InvalidValue):
         stored = parse_token(master.host.read(path).decode(errors="replace"), str(path))
@@ -154,7 +155,8 @@ def _own_ip(name: str) -> str:
             f"or behind NAT, add --set advertise-ip={resolved[0]}"
         )
         raise InvalidValue("master", name, reason)
-    # Debian maps the host's own name to 127.0.1.1. Peers connect by name, so any address will do.
+    # The name may resolve only to loopback: Debian maps it to 127.0.1.1. Peers connect by name, so
+    # any address of this host can be advertised.
     ipv4 = (e.address for e in entries if e.family == socket.AF_INET and e.address in own)
     return resolved[0] if is_loopback(name) else next(ipv4, resolved[0])
 

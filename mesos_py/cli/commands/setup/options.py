@@ -54,14 +54,14 @@ def daemon_options(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def refuse_with_undo(**given: object) -> None:
-    """Raise InvalidValue if any of these options has a value."""
+    """Raise InvalidValue if any of the given options is set, because they conflict with --undo."""
     for name, value in given.items():
         if value:
             raise InvalidValue("--undo", "true", f"cannot be combined with --{name}")
 
 
 def read_token(given: str | None, kind: str) -> JoinToken | None:
-    """Read the token of --join, which must be for a "master" or an "agent". Raises InvalidValue."""
+    """Read the --join token, which must be for `kind`: "master" or "agent". Raises InvalidValue."""
     if given is None:
         return None
     if PREFIX in given and len(given) > 200:

@@ -14,7 +14,7 @@ import click
 from mesos_py.cli.commands.setup.host import Host
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
-# The first line of the units and configuration files that `setup` may replace and remove.
+# The first line of the systemd units and configuration files that `setup` may replace and remove.
 MARK: Final = "# Written by `mesos-py setup`."
 _POLL_S: Final = 0.5
 _MAX_RESTARTS: Final = 3
@@ -28,7 +28,10 @@ def shipped(name: str) -> str:
 
 
 def unit_path(field: str, path: Path) -> str:
-    """Return a path for a unit file, in which many characters are special. Raises InvalidValue."""
+    """Return a path as text for a systemd unit.
+
+    Raises InvalidValue if it has special characters.
+    """
     if not re.fullmatch(r"/[\w/.+@-]+", str(path), re.ASCII):
         reason = "must be an absolute path of letters, digits and /._+@-"
         raise InvalidValue(field, str(path), reason)
@@ -44,7 +47,7 @@ def require_ours(host: Host, path: Path) -> None:
 
 
 class Service:
-    """The service mesos-py-KIND, and its private directory /etc/mesos-py/KIND."""
+    """The systemd service mesos-py-KIND, and its private directory /etc/mesos-py/KIND."""
 
     def __init__(self, host: Host, kind: str, account: str) -> None:
         self.host = host
@@ -53,19 +56,20 @@ class Service:
         self.name = f"mesos-py-{kind}"
         self.directory = host.etc / kind
         self.unit_file = host.root / f"etc/systemd/system/{self.name}.service"
-        # A file records a pending restart, so that the next run completes it after an interruption.
+        # Record a pending restart in a file, so that the next `setup` run restarts the service if
+        # this run is interrupted.
         self._restart_marker = host.runtime / f"{kind}.restart"
         self._needs_restart = self._restart_marker.exists()
         require_ours(host, self.unit_file)
 
     def write_unit(self, replacements: Mapping[str, str]) -> None:
-        """Create the account and the private directory, and install the shipped unit."""
+        """Create the account and the private directory, and install the systemd unit."""
         self.host.add_account(self.account)
         self.host.make_directory(self.host.etc)
         self.host.make_directory(self.host.data)
         self.host.make_directory(self.directory, self.account)
         text = shipped(self.unit_file.name)
-        # The header of a shipped unit describes a manual installation.
+        # Drop the header comment of the packaged unit file, which describes a manual installation.
         text = text[text.index("[Unit]") :]
         for old, new in replacements.items():
             text = text.replace(old, new)
@@ -73,7 +77,7 @@ class Service:
         self.write(self.unit_file, (header + text).encode(), private=False)
 
     def write(self, path: Path, data: bytes, *, private: bool = True) -> None:
-        """Write a file that the service reads only when it starts."""
+        """Write a file that the service reads at start-up, and request a restart if it changed."""
         group = self.account if private else None
         if not self.host.has(path, data, group):
             self.request_restart()
@@ -104,7 +108,10 @@ class Service:
             self._restart_marker.unlink(missing_ok=True)
 
     def wait_until(self, done: Callable[[], object], goal: str, wait_s: float) -> None:
-        """Wait for the service to reach a goal. Otherwise show its log, and raise Unavailable."""
+        """Wait until `done` returns true.
+
+        On failure, show the service's log and raise Unavailable.
+        """
         deadline_s = time.monotonic() + wait_s
         max_restarts = int(self._properties().get("NRestarts", 0)) + _MAX_RESTARTS
         while not done():
@@ -130,7 +137,7 @@ class Service:
             self.host.run("systemctl", "disable", "--now", self.name)
 
     def remove(self) -> None:
-        """Remove the unit and the private directory of a stopped service."""
+        """Remove the systemd unit and the private directory of a stopped service."""
         self.host.remove(self.directory)
         if self.unit_file.exists():
             self.host.remove(self.unit_file)

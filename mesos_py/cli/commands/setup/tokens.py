@@ -1,4 +1,4 @@
-"""`setup cluster` and `setup token`, which run where the root key is."""
+"""`setup cluster` and `setup token`, which run on the machine that holds the root CA key."""
 
 from __future__ import annotations
 

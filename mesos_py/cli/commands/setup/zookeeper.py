@@ -1,4 +1,4 @@
-"""The ZooKeeper server that `setup master` installs beside each of several masters."""
+"""The ZooKeeper server that `setup master` installs on each master of a multi-master cluster."""
 
 from __future__ import annotations
 
@@ -45,8 +45,12 @@ class ZooKeeper(Service):
         super().__init__(host, "zookeeper", "mesos-py-zookeeper")
 
     def install(self, token: JoinToken, home: Path | None) -> None:
-        """Check the release in `home`, or the installed one, and write the service's files."""
-        # Resolving links makes an upgrade, which moves a link, change the unit and restart it.
+        """Check the ZooKeeper release in `home`, and write the service's files.
+
+        `home` defaults to the directory that the installed service uses.
+        """
+        # Resolve symlinks. An upgrade that repoints a symlink then changes the unit file, which
+        # restarts the service.
         home = (home or self._installed_home()).resolve()
         self._check_release(home)
         java = self._java()

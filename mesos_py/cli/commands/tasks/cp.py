@@ -60,7 +60,8 @@ def command(
     def warn(path: str, reason: str) -> None:
         nonlocal code
         code = Exit.INCOMPLETE
-        # The progress bar replaces sys.stderr to keep such lines above itself.
+        # Write to sys.stderr, which the progress bar redirects so that messages appear above the
+        # bar.
         sys.stderr.write(f"mesos-py cp: incomplete: {path!r}: {printable(reason)}\n")
 
     with contextlib.ExitStack() as stack:

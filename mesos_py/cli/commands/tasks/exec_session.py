@@ -39,7 +39,7 @@ _EOF_KEY: Final = b"\x04"
 _MEDIA_TYPE: Final = Media.PROTOBUF
 # Detects a dead agent host after 90 s.
 _KEEPALIVE: Final = {
-    # macOS calls it TCP_KEEPALIVE.
+    # On macOS, TCP_KEEPIDLE is named TCP_KEEPALIVE.
     getattr(socket, "TCP_KEEPIDLE", None) or vars(socket)["TCP_KEEPALIVE"]: 30,
     socket.TCP_KEEPINTVL: 10,
     socket.TCP_KEEPCNT: 6,

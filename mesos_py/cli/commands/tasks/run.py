@@ -61,7 +61,7 @@ __all__ = [
 
 MAX_INSTANCES: Final = 10_000
 MAX_FAILOVER_S: Final = 365 * 86400.0
-# Repeats pyproject.toml, because reading the entry points is slow.
+# A copy of the entry point in pyproject.toml, because reading installed entry points is slow.
 _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 
 

@@ -62,7 +62,7 @@ def command(
 def send(client: OperatorClient, name: str, tasks: Iterable[tuple[str, str]]) -> int:
     """Signal tasks, given by framework and task ID, and return the exit code.
 
-    Raises the error of the last task if none could get the signal.
+    If signalling fails for every task, raises the last error.
     """
     wanted, failures = list(dict.fromkeys(tasks)), 0
     for framework_id, task_id in wanted:

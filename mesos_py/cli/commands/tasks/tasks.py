@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import TaskState
 
 _PREFIX = "TASK_"
-# The number of tasks read from the history without --limit.
+# The default --limit on tasks read from the history, without and with --since.
 RECENT_LIMIT = 1000
 SINCE_LIMIT = 100_000
 
@@ -103,7 +103,8 @@ def command(
     query = history_pb2.TaskQuery(since=since, agent_id=agent_id or "", states=wanted)
     stored = history_pb2.Tasks()
     if with_ended and (wanted is None or wanted & {*TERMINAL, TASK_UNREACHABLE}):
-        # Read in this order, so that a task that ends in between is not missed.
+        # Read the master's current tasks before the history, so that a task that ends between the
+        # two reads is not missed.
         found = find.framework_tasks(client, framework, query)
         stored = history.read(client, query, limit or (SINCE_LIMIT if since_s else RECENT_LIMIT))
         known = set(map(launch_key, found))
@@ -137,7 +138,8 @@ def command(
         )
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
     if omitted or stored.next_page:
-        # Without a window, the latest N tasks are all that was asked for.
+        # Truncation makes the result incomplete only with --since. Otherwise the user asked for
+        # just the latest tasks.
         texts = stored.coverage.gaps if since_s else stored.coverage.notes
         texts.append("older tasks match too; raise --limit to list them")
     history.report("tasks", stored.coverage)
@@ -153,7 +155,7 @@ def _fill_hostnames(client: OperatorClient, listed: list[dict[str, Any]]) -> Non
 
 
 def _fill_users(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
-    """Give tasks that name no user their framework's, which the API leaves out as Mesos does."""
+    """Fill in the framework's user for tasks that have no user. As in Mesos, the API omits it."""
     from mesos_py.cli import find
 
     if unnamed := [row for row in listed if row["user"] is None]:
@@ -163,7 +165,7 @@ def _fill_users(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
 
 
 def _agent_id(client: OperatorClient, text: str, with_ended: bool) -> str:
-    """Resolve --agent. Only the history knows the ID of an agent that has left."""
+    """Resolve --agent to an agent ID. An agent that has left is found only in the task history."""
     from mesos_py.cli import find, history
     from mesos_py.v1.history_pb2 import TaskQuery
 

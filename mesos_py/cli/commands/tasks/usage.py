@@ -81,9 +81,9 @@ def command(
             by: each.name,
             "tasks": each.tasks,
             **{name: round(getattr(each, name), 9) for name in _HOURS},
-            # Repeat the flag in each row, so that a saved report shows whether data is missing.
+            # Repeat `complete` in each row, so that a saved report shows whether data is missing.
             "complete": complete,
-            # Older masters do not report losses or pauses.
+            # Older masters do not report work lost to preemption, or paused time.
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _LOSSES},
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _PAUSES},
             **{
