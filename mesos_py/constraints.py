@@ -26,9 +26,9 @@ REGION: Final = "region"
 ZONE: Final = "zone"
 MAX_PATTERN_CHARS: Final = 1000
 
-# An agent counts as having one of these attributes for each image runtime that it lacks. Requiring
-# that the attribute is absent also works with older agents and masters. No real attribute has a
-# colon in its name.
+# Synthetic attributes, one for each image runtime that an agent lacks. A scheduler requires the
+# attribute to be absent, which also works with older agents and masters that never set it. The
+# colon prevents a collision with real attribute names.
 _LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 _PSEUDO: Final = {
@@ -131,7 +131,7 @@ class Constraint:
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """The agents on which one need can run. Empty fields allow every agent.
+    """The placement constraints of a resource request. Empty fields allow every agent.
 
     Attributes:
         hosts: Host names, of which the agent must have one.
@@ -147,7 +147,7 @@ class Where:
         return bool(self.hosts or self.attributes or self.avoid)
 
     def allows(self, agent_id: str, host: Host) -> bool:
-        """Return whether the need can run on an agent."""
+        """Return whether an agent satisfies these constraints."""
         names = agent_names(host.hostname)
         if self.hosts and self.hosts.isdisjoint(names):
             return False
@@ -167,7 +167,7 @@ ANYWHERE: Final = Where()
 
 
 def where_of(request: types_pb2.Request) -> Where:
-    """Extract the placement of a need."""
+    """Extract the placement constraints of a resource request."""
     attributes = tuple(sorted(request.attributes.items()))
     return Where(frozenset(request.hosts), attributes, frozenset(request.avoid)) or ANYWHERE
 
@@ -210,7 +210,10 @@ def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:
 def can_run(
     container: types_pb2.ContainerInfo | None,
 ) -> pb.OfferConstraints.RoleConstraints | None:
-    """Build role constraints for the agents that can run a container's image, if it has one."""
+    """Build offer constraints that select the agents that can run a container's image.
+
+    Returns None if the container has no image.
+    """
     if (runtime := required_runtime(container)) is None:
         return None
     constraints = pb.OfferConstraints.RoleConstraints()

@@ -104,7 +104,10 @@ class InvalidResources(InvalidValue):
 
 
 class HostNotReady(InvalidValue):
-    """A setting does not match the host's files, devices, addresses or clock, but may later."""
+    """A setting does not match the host's files, devices, addresses or clock.
+
+    The mismatch may be temporary, so a later attempt can succeed.
+    """
 
     code = "host-not-ready"
 
@@ -163,7 +166,7 @@ class Forbidden(Refused):
 class FrameworkRemoved(Refused):
     """The framework was torn down or its failover timeout expired. Subscribe with a new id.
 
-    Its `code` is that of `Refused`, which earlier releases raised.
+    For compatibility, `code` is the same as for `Refused`, which earlier releases raised instead.
     """
 
 

@@ -63,7 +63,7 @@ T = TypeVar("T")
 DEFAULT_MASTER: Final = master_address.DEFAULT_MASTER
 # How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
-# Keeps a request far below the size limit of a message.
+# The maximum number of IDs in a filter, which keeps a request well below the message size limit.
 MAX_FILTER_IDS: Final = 10_000
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
@@ -94,7 +94,7 @@ class OperatorClient:
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
 
     Attributes:
-        deadline: A value of `time.monotonic()` at which both timeouts end early.
+        deadline: A `time.monotonic()` value that caps `timeout_s` and `election_timeout_s`.
     """
 
     def __init__(
@@ -142,7 +142,8 @@ class OperatorClient:
 
     def leader(self) -> Address:
         """Return the gRPC address of the leading master."""
-        # Standbys redirect this call, and it needs no permission.
+        # Find the leader with GET_WEIGHTS, because standbys redirect that call and it needs no
+        # permission.
         self.execute(pb.Call(type=pb.Call.GET_WEIGHTS))
         assert self._leader is not None
         return self._leader
@@ -152,8 +153,8 @@ class OperatorClient:
     ) -> list[pb.Response.GetAgents.Agent]:
         """Return the registered agents and their resources.
 
-        The arguments shorten the reply of a large cluster. The result can still have other agents,
-        because masters before 0.4.0 ignore the arguments.
+        The arguments filter the reply, which helps on a large cluster. The result can still have
+        other agents, because masters before 0.4.0 ignore the arguments.
 
         Args:
             agent_ids: The IDs of the agents that the caller needs.
@@ -196,7 +197,10 @@ class OperatorClient:
         return [*response.tasks, *response.unreachable_tasks, *response.completed_tasks]
 
     def task_history(self, query: history_pb2.TaskQuery) -> history_pb2.Tasks:
-        """Return one page of ended tasks, newest first. `coverage` says what may be missing."""
+        """Return one page of ended tasks, newest first.
+
+        The result's `coverage` field lists any gaps in the history.
+        """
         call = pb.Call(type=pb.Call.GET_TASK_HISTORY, get_task_history=query)
         return self.execute(call).get_task_history
 
@@ -205,7 +209,8 @@ class OperatorClient:
     ) -> history_pb2.Usage:
         """Return the resource hours allocated to each "role" or "user" between two Unix times.
 
-        `coverage` says what may be missing. Raises Conflict if the master has no usable history.
+        The result's `coverage` field lists any gaps in the history. Raises Conflict if the master
+        has no usable history.
         """
         query = history_pb2.UsageQuery(by=by, since=since, until=until)
         call = pb.Call(type=pb.Call.GET_USAGE_REPORT, get_usage_report=query)
@@ -412,7 +417,7 @@ class OperatorClient:
         return self.execute(pb.Call(type=pb.Call.CHECK_PLAN, check_plan=proposal)).check_plan
 
     def security_policy(self) -> security_pb2.Summary:
-        """Return the applied security policy and its version. Only administrators may."""
+        """Return the applied security policy and its version. Requires administrator rights."""
         return self.execute(pb.Call(type=pb.Call.GET_SECURITY_POLICY)).get_security_policy
 
     def apply_security_policy(
@@ -420,11 +425,11 @@ class OperatorClient:
     ) -> security_pb2.Summary:
         """Apply the contents of the policy files, and return once the leader enforces them.
 
-        Agents follow shortly; see `security_policy_current` in `agents`.
+        Agents enforce the policy shortly afterwards; see `security_policy_current` in `agents`.
 
         Raises:
             InvalidValue: The policy has errors or would lock out the caller.
-            Conflict: `if_version` is not in force, or the revocation list is out of date.
+            Conflict: `if_version` is not current, or the revocation list is out of date.
         """
         policy = security_pb2.Policy(acls=acls, tokens=tokens, crl=crl, if_version=if_version)
         call = pb.Call(type=pb.Call.APPLY_SECURITY_POLICY, apply_security_policy=policy)
@@ -547,7 +552,8 @@ class OperatorClient:
     ) -> calendar_pb2.Status:
         """Book hosts or resources for a role, and return where the master has placed them.
 
-        `force` accepts running tasks that may be preempted at the start, and unknown hosts.
+        With `force`, the reservation is created even if it names unknown hosts, or if running tasks
+        may be preempted when it starts.
         """
         request = calendar_pb2.Create(reservation=reservation, force=force)
         call = pb.Call(type=pb.Call.CREATE_ADVANCE_RESERVATION, create_advance_reservation=request)
@@ -656,9 +662,10 @@ class OperatorClient:
     def call_jobs(
         self, request: jobs_pb2.Request, wait_s: float = 0.0, *, is_probe: bool = False
     ) -> jobs_pb2.Response:
-        """Make a raw call of the jobs API, allowing a long poll `wait_s` more for its reply.
+        """Make a raw call to the jobs API. `wait_s` extends the timeout for a long poll.
 
-        A probe is a quick call that divides its timeout among the masters, like an operator call.
+        Set `is_probe` for a quick call that should divide its timeout among the masters, as
+        operator calls do.
         """
         timeout_s = self.timeout_s + wait_s
         return self._call_leader(
@@ -697,7 +704,10 @@ class OperatorClient:
                     raise
 
     def _may_be_replaced(self, error: Exception) -> bool:
-        """Return whether ZooKeeper's leader may be dead. One that rejects our identity is not."""
+        """Return whether `error` may mean that the leader listed in ZooKeeper has died.
+
+        A leader that rejects this client's TLS certificate is alive.
+        """
         return not isinstance(self._masters, list) and rpc.TLS_REJECTED not in str(error)
 
     def _search(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
@@ -726,8 +736,8 @@ class OperatorClient:
         raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
 
     def _stub(self, address: Address) -> OperatorServiceStub:
-        # Cache by TLS settings too, because an open channel keeps its old, maybe revoked
-        # certificate.
+        # Include the TLS settings in the cache key. An open channel keeps using its old
+        # certificate, which may have been revoked.
         key = (address, self.identity.tls())
         if key not in self._channels:
             self._channels[key] = rpc.open_blocking_channel(address, self.identity)

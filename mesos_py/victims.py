@@ -28,7 +28,7 @@ class Victim:
         tenant: The task.
         ran_s: Seconds since launch, or infinity if unknown.
         share: The largest fraction of any resource of the cluster that the task holds.
-        over: The fraction of the cluster by which its user exceeds its share, including this task.
+        over: The cluster fraction by which the task's user exceeds its fair share, with this task.
     """
 
     tenant: Tenant
@@ -43,7 +43,10 @@ VictimPolicy: TypeAlias = Callable[[Victim], float]
 
 
 def least_work(victim: Victim) -> float:
-    """Prefer the task that loses the least: its size times its run time or lower declared cost."""
+    """Prefer the task that loses the least work, measured as its size times its run time.
+
+    A declared `revocation_cost` replaces the run time if the cost is lower.
+    """
     declared = victim.tenant.cost
     lost_s = victim.ran_s if declared is None else min(victim.ran_s, declared)
     return victim.share * lost_s if victim.share else 0.0
@@ -55,7 +58,7 @@ def youngest(victim: Victim) -> float:
 
 
 def most_over(victim: Victim) -> float:
-    """Prefer tasks of the user that is furthest above its share."""
+    """Prefer tasks of the user that is furthest above its fair share."""
     return max(1.0 - victim.over, 0.0)
 
 

@@ -25,7 +25,7 @@ ROOT: Final = Path(__file__).parents[1]
 
 @functools.cache
 def agent_metrics() -> dict[str, str]:
-    """Read the agent's metrics from its source, because some exist only with Docker."""
+    """Extract the agent's metrics from its source code, as some are registered only with Docker."""
     recorder = Mock()
     AgentHttp.count(Mock(), recorder)
     found = {call.args[0]: call.args[1] for call in recorder.watch.call_args_list}

@@ -14,12 +14,12 @@ import sys
 from typing import Final
 
 _SCHED_SETATTR: Final = {"x86_64": 314, "aarch64": 274}
-# size, policy, flags, nice, priority, runtime, deadline, period
+# The fields of struct sched_attr: size, policy, flags, nice, priority, runtime, deadline, period.
 _SCHED_ATTR: Final = struct.Struct("IIQiIQQQ")
 
 
 def request_slice(pid: int, milliseconds: int) -> None:
-    """Ask the kernel for a time slice. A refusal only makes the process slower."""
+    """Request a CPU time slice for a process. Errors are ignored, as they only affect speed."""
     number = _SCHED_SETATTR.get(os.uname().machine)
     if number is not None and os.sched_getscheduler(pid) == os.SCHED_OTHER:
         nice = os.getpriority(os.PRIO_PROCESS, pid)

@@ -504,7 +504,11 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
 
 
 def _store(values: dict[str, Any], each: Flag[Any], given: object, source: str) -> None:
-    """Add a parsed value to those of one source, in which a flag's names must not disagree."""
+    """Parse a flag's value into `values`.
+
+    Raises InvalidValue if the same source has already given a different value under another name of
+    the flag.
+    """
     value = _parse_value(each, given, source)
     if values.setdefault(each.name, value) != value:
         raise InvalidValue(
@@ -524,7 +528,8 @@ def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
             each.check(value)
     except (InvalidValue, ValueError) as error:
         reason = error.reason if isinstance(error, InvalidValue) else str(error)
-        # Raise inside the handler, so that `__context__` shows a daemon that a file was unreadable.
+        # Raise inside the `except` block to keep the original error in `__context__`. Daemons check
+        # it to tell an unreadable file from an invalid value.
         raise InvalidValue(
             each.name,
             "***" if each.secret else given,

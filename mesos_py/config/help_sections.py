@@ -13,7 +13,7 @@ _Row = tuple[str, str]
 
 
 class SectionedCommand(click.Command):
-    """A command that groups its options. Options that no section names come last."""
+    """A command whose --help groups options by section. Options without a section come last."""
 
     def __init__(self, *args: Any, sections: Sections, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -29,7 +29,7 @@ class SectionedCommand(click.Command):
 
 
 class SectionedGroup(click.Group):
-    """A command that groups its subcommands. Subcommands that no section names come last."""
+    """A group whose --help lists subcommands by section. Unassigned subcommands come last."""
 
     def __init__(self, *args: Any, sections: Sections, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

@@ -207,7 +207,7 @@ class Table:
                 yield variable, rule, "false" if name.startswith("no-") else value
 
     def markdown(self) -> str:
-        """Render the rules as a Markdown table, with one row for flags that are handled alike."""
+        """Render the rules as a Markdown table. Flags with the same treatment share a row."""
         names: dict[str, list[str]] = {}
         for each in sorted(self.flags, key=lambda each: each.name):
             if each.ours is not None:

@@ -77,7 +77,7 @@ def parse_json(field: str, text: str, *, source: str | None = None) -> Any:
 def parse_json_with_repeats(
     field: str, text: str, *, source: str | None = None
 ) -> tuple[Any, list[str]]:
-    """Parse JSON like `parse_json`, and also return the keys that some object has twice.
+    """Parse JSON like `parse_json`, and also return the keys that are duplicated in an object.
 
     The last value of a repeated key is kept.
     """

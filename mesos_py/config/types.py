@@ -39,7 +39,7 @@ class Kind(Generic[T]):
     native: tuple[type, ...] = ()
 
     def read_field(self, field: str, given: object) -> T:
-        """Parse like `read`. Raises InvalidValue with the field, the value and the valid input."""
+        """Parse like `read`, but raise InvalidValue with the field name and the allowed values."""
         try:
             return self.read(given)
         except InvalidValue as error:
@@ -48,7 +48,7 @@ class Kind(Generic[T]):
             raise InvalidValue(field, given, self.explain(error)) from None
 
     def explain(self, error: ValueError) -> str:
-        """Return the reason in `error`, followed by the valid input unless it already names it."""
+        """Return the message of `error`, plus the allowed values unless it already lists them."""
         reason = str(error)
         return reason if reason.endswith(self.allowed) else f"{reason}; allowed: {self.allowed}"
 
@@ -201,7 +201,7 @@ def _read_size(given: str, bare_unit: str) -> tuple[Fraction, str]:
 def parse_size(given: str) -> int:
     """Convert "512M", "512MB" or "1.1GiB" (powers of 1024) to bytes, rounding up.
 
-    A bare number is in bytes. Raises ValueError, including for a fraction without a larger unit.
+    A bare number is in bytes. Raises ValueError, including for a fractional number of bytes.
     """
     size, unit = _read_size(given, "B")
     if unit == "B" and size.denominator != 1:
@@ -253,7 +253,8 @@ megabytes: Final = Kind(
 
 def _parse_resource_size(given: str) -> float:
     size_mb = parse_megabytes(given)
-    # Resources are rounded to thousandths. Check here, so that the error shows what was typed.
+    # Resources are rounded to thousandths, so a tiny size would become 0. Reject it here, where the
+    # error can still show the user's input.
     if 0 < size_mb < 0.0005:
         raise ValueError("is below 0.001 MB, the smallest amount")
     return size_mb

@@ -1,4 +1,4 @@
-"""The errors of calls that ended without a result or an exception of their own."""
+"""The errors for remote calls that ended before the function returned or raised."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class TimeLimitExceeded(CallFailed):
 
 
 class WorkerLost(CallFailed):
-    """The call's worker was preempted or lost, and the call may not run again."""
+    """The call's worker was preempted or lost, and the call cannot be retried."""
 
 
 class NoWorker(CallFailed):

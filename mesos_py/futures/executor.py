@@ -98,7 +98,7 @@ class ClusterExecutor(Executor):
                 share. Pass False for long calls. Defaults to the value of `rerun`.
             initializer: A function that each worker process runs before its first call.
             initargs: The arguments of `initializer`.
-            idle_timeout: How long an idle worker stays.
+            idle_timeout: How long a worker may be idle before it exits.
             agent_timeout: How long calls wait while no agent could run a worker even if it were
                 idle. Waiting for a busy cluster has no limit.
             name: Name of the executor's frameworks.
@@ -106,10 +106,10 @@ class ClusterExecutor(Executor):
             user: Unix user of the workers. Defaults to the identity's, or the current user.
             image: Container image of the workers, which must have mesos-py and cloudpickle.
             mounts: Paths of the agent to mount in the image, as `SOURCE:TARGET[:ro]`.
-            python: The workers' interpreter. Defaults to this one's path, or an image's `python3`.
+            python: The workers' interpreter. Defaults to the client's, or an image's `python3`.
             env: Environment variables of the workers.
             uris: Files to fetch into each worker's directory, from which it imports modules.
-            upload: Local files and folders to copy there, as they are now.
+            upload: Local files and folders to snapshot now and copy into that directory.
             upload_exclude: Shell patterns for names to leave out of uploaded folders.
             identity: Credentials for the master. Defaults to `Identity.from_environment()`.
 
@@ -176,14 +176,15 @@ class ClusterExecutor(Executor):
         time_limit: Duration | None = None,
         rerun: bool | None = None,
     ) -> Self:
-        """Return a view of this executor whose calls have other settings.
+        """Return a view of this executor that submits calls with different settings.
 
         Omitted settings stay as they are. Calls of equal size share workers, and shutting down a
         view shuts down the whole executor. Raises InvalidValue.
         """
         view = object.__new__(type(self))
         vars(view).update(vars(self))
-        # Keeps the executor from being collected, which would shut it down.
+        # Keep a reference to the parent executor, which would shut down if it were
+        # garbage-collected.
         view._parent = self
         view._options = self._options.updated(
             cpus=cpus, mem=mem, gpus=gpus, resources=resources, time_limit=time_limit, rerun=rerun
@@ -234,7 +235,7 @@ class ClusterExecutor(Executor):
         """Accept no further calls, and release the workers once the submitted calls have ended.
 
         Args:
-            wait: Whether to block until then. Ctrl-C during the wait terminates the executor.
+            wait: Whether to block until the calls end. Ctrl-C meanwhile terminates the executor.
             cancel_futures: Whether to cancel the calls that have not started.
         """
         self._session.shutdown(wait=wait, cancel=cancel_futures)
@@ -309,7 +310,7 @@ def _results(
 
 
 def _key_of(function: object) -> Hashable:
-    """Identify a function's code without keeping its data alive."""
+    """Return a key that identifies a function's code, without keeping its bound data alive."""
     while isinstance(function, functools.partial):
         function = function.func
     code = getattr(function, "__code__", None)

@@ -1,4 +1,4 @@
-"""The future of a call, and the conversion of a worker's reply to its outcome."""
+"""The future of a remote call, and the decoding of a worker's reply into a result or exception."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _FRAME_WITHOUT_SOURCE: Final = re.compile(r'^  File "(.+)", line (\d+), in .+\n(
 
 
 class CallFuture(Future[Any]):
-    """A future that can be cancelled again if a worker returns its call unstarted."""
+    """A future that becomes cancellable again if a worker hands its call back unstarted."""
 
     def __init__(self, on_cancel: Callable[[], None] = lambda: None) -> None:
         super().__init__()
@@ -28,14 +28,15 @@ class CallFuture(Future[Any]):
         if not super().cancel():
             return False
         with self._condition:
-            # Wake `wait` and `as_completed` now, because a worker may be a long time coming.
+            # Notify `wait` and `as_completed` now. Standard executors do so when a worker picks up
+            # the call, which can take a long time here.
             if self._state == CANCELLED:
                 self.set_running_or_notify_cancel()
         self._on_cancel()
         return True
 
     def abandon(self) -> None:
-        """Cancel the call. If a worker has it, cancel it when the worker returns it unstarted."""
+        """Cancel the call now, or else as soon as its worker hands it back unstarted."""
         self._abandoned = True
         self.cancel()
 
@@ -47,7 +48,7 @@ class CallFuture(Future[Any]):
             return self._state == RUNNING
 
     def release(self) -> None:
-        """Undo `claim`."""
+        """Mark the call as pending again, after a worker has handed it back unstarted."""
         with self._condition:
             if self._state == RUNNING:
                 self._state = PENDING
@@ -80,12 +81,12 @@ def load_exception(chunks: list[bytes], where: str) -> BaseException:
         last_line = text.rpartition("\n")[2]
         error = CallFailed(f"{where} raised an exception that the client cannot load: {last_line}")
     text = _FRAME_WITHOUT_SOURCE.sub(_add_source, text)
-    # Bypass the exception's own __setattr__, because it may be a frozen dataclass.
+    # Bypass the exception's __setattr__, because the exception may be a frozen dataclass.
     BaseException.__setattr__(error, "__cause__", RemoteTraceback(f"in {where}\n{text}"))
     return error
 
 
 def _add_source(frame: re.Match[str]) -> str:
-    """Add a line of the script or notebook, whose source only the client has."""
+    """Add the source line to a traceback frame. Only the client has the script's source."""
     line = linecache.getline(frame[1], int(frame[2])).strip()
     return f"{frame[0]}    {line}\n" if line else frame[0]

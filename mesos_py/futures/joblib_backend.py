@@ -13,7 +13,10 @@ from mesos_py.futures.executor import DEFAULT_MAX_WORKERS, ClusterExecutor
 
 
 class ClusterBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
-    """Runs each of joblib's batches as one call. Nested loops use threads in the worker."""
+    """A joblib back end that runs each batch as one remote call.
+
+    Nested `Parallel` loops use threads in the worker.
+    """
 
     supports_retrieve_callback = True
     default_n_jobs = -1
@@ -62,7 +65,8 @@ class ClusterBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
                 raise RuntimeError("another loop on this joblib back end has failed")
             future = executor.submit(func)
         except RuntimeError as error:
-            # joblib also submits from callbacks, where an exception would leave the loop waiting.
+            # Report the error through a future. joblib also submits from callbacks, where raising
+            # would leave the `Parallel` loop waiting forever.
             future = Future()
             future.set_exception(error)
         self._futures.add(future)
@@ -71,14 +75,14 @@ class ClusterBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
             future.add_done_callback(callback)
         return future
 
-    # The name in joblib 1.4.
+    # joblib 1.4 calls `submit` by this name.
     apply_async = submit
 
     def retrieve_result_callback(self, out: Future[Any]) -> Any:
         return out.result()
 
     def terminate(self) -> None:
-        """Keep the workers for the next loop. They leave when they are idle."""
+        """End a `Parallel` loop, but keep the workers for reuse until their idle timeout."""
         self.reset_batch_stats()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:

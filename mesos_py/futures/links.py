@@ -28,7 +28,11 @@ _writers: set[asyncio.StreamWriter] = set()
 
 
 def _disconnect_fork() -> None:
-    """Drop a forked child's copies of the connections, or workers could outlive the client."""
+    """Close the worker connections that a forked child has inherited.
+
+    Workers exit when their connection closes, so the child could keep them alive after the client
+    has exited.
+    """
     while _writers:
         connection = _writers.pop().get_extra_info("socket")
         if connection is not None and connection.fileno() >= 0:
@@ -119,7 +123,7 @@ class Link:
                     with contextlib.suppress(EOFError, OSError):
                         await self._read(reader)
                     return
-            # A task is reported as running before its program listens.
+            # Retry, because the task is reported as running before the worker listens on its port.
             await asyncio.sleep(min(0.005 + 0.002 * attempt, 0.5))
 
     async def _authenticate(
@@ -151,7 +155,7 @@ class Link:
         while True:
             frame = await wire.read_frame(reader)
             if frame.kind in _STREAMS:
-                # The client's streams may be closed or missing.
+                # Ignore errors, because the client's stdout or stderr may be closed or None.
                 with contextlib.suppress(Exception):
                     stream = getattr(sys, _STREAMS[frame.kind])
                     stream.write(decoders[frame.kind].decode(frame.data))

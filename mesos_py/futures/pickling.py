@@ -25,14 +25,15 @@ _cached_functions: dict[bytes, Any] = {}
 
 
 class ChunkWriter:
-    """A file that passes full chunks to `emit`, and keeps the last chunk in `rest`."""
+    """A writable file that passes each full chunk to `emit`, and keeps the last chunk in `rest`."""
 
     def __init__(self, emit: Callable[[bytes], object]) -> None:
         self._emit = emit
         self.rest = b""
 
     def write(self, data: bytes) -> None:
-        # Take a flat view of the bytes, because the pickler passes large arrays in their own shape.
+        # Flatten the buffer to bytes, because the pickler passes large arrays as multi-dimensional
+        # buffers.
         view = pickle.PickleBuffer(data).raw()
         while len(view) > (room := CHUNK_BYTES - len(self.rest)):
             self._emit(self.rest + view[:room])
@@ -71,7 +72,10 @@ class _MainGlobals:
 
 
 def _reduce_code(code: CodeType) -> tuple[Any, ...]:
-    """Keep the file name for tracebacks. Recent versions of cloudpickle replace it."""
+    """Pickle a code object with its real file name, which tracebacks need.
+
+    Recent versions of cloudpickle replace the name with a placeholder.
+    """
     build, args = cloudpickle.Pickler.dispatch_table[CodeType](code)
     return build, tuple(
         code.co_filename if type(each) is str and each == "<dynamic-code>" else each
@@ -88,19 +92,19 @@ def _reduce_cached_function(cached: Any) -> str | tuple[Any, ...]:
 
 
 def _load_cached_function(key: bytes, function: Any, parameters: dict[str, Any]) -> Any:
-    """Reuse the function's earlier copy, so that its cache lasts from call to call."""
+    """Unpickle an `lru_cache` function, reusing any earlier copy so that its cache persists."""
     cached = _cached_functions.setdefault(key, functools.lru_cache(**parameters)(function))
     _cache_keys[cached] = key
     return cached
 
 
 def _reduce_cached_property(cached: functools.cached_property[Any]) -> tuple[Any, ...]:
-    """Leave out the lock that the property has in Python 3.11."""
+    """Pickle a `cached_property` without the unpicklable lock that it has in Python 3.11."""
     return functools.cached_property, (cached.func,), {"attrname": cached.attrname}
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """A cloudpickle pickler that also handles file names and the caches of `functools`."""
+    """A cloudpickle pickler that keeps source file names and supports the `functools` caches."""
 
     dispatch_table: ClassVar[Any] = ChainMap(
         {
@@ -117,26 +121,28 @@ def dump(value: object) -> list[bytes]:
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
     pickler = Pickler(writer)
-    # Share the main module's globals between pickles, so that calls see what the initializer set.
+    # Make all unpickled functions share the worker's `__main__` globals, so that calls see the
+    # variables that the initializer set.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
     pickler.dump(value)
     return [*chunks, writer.rest]
 
 
 def load(chunks: list[bytes]) -> Any:
-    """Unpickle a value, and release each chunk of a large one once it has been read."""
+    """Unpickle a value. If there are several chunks, free each chunk once it has been read."""
     if len(chunks) == 1:
         return pickle.loads(chunks[0])
     return pickle.load(open_chunks(chunks.pop(0) for _ in range(len(chunks))))
 
 
 def pack_exception(error: BaseException) -> tuple[bytes, str]:
-    """Return an exception's pickle, which is empty if there can be none, and its traceback."""
+    """Return a pickled exception and its traceback text. The pickle is empty if pickling fails."""
     text = "".join(traceback.format_exception(error)).rstrip()
     with contextlib.suppress(Exception):
         data = cloudpickle.dumps(error)
         copy = pickle.loads(data)
-        # Unpickling passes `args` to the constructor, which may expect something else.
+        # Check that the copy matches. Unpickling passes `args` to the exception's constructor,
+        # which may expect different arguments.
         is_standard = type(error).__reduce__ is BaseException.__reduce__
         if type(copy) is type(error) and not (is_standard and str(copy) != str(error)):
             return data, text
@@ -146,7 +152,7 @@ def pack_exception(error: BaseException) -> tuple[bytes, str]:
 
 
 class _ExceptionParts:
-    """Unpickles as a copy of an exception, without calling the constructor."""
+    """A wrapper that unpickles as a copy of an exception, without calling its constructor."""
 
     def __init__(self, error: BaseException) -> None:
         self._error = error

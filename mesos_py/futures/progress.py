@@ -11,7 +11,7 @@ from rich.console import Console
 
 
 class MapProgress:
-    """Counts items as their calls end, in any order, and shows the count on stderr."""
+    """A progress bar on stderr that counts the items of a `map` as their calls finish."""
 
     def __init__(self, label: str) -> None:
         console = Console(stderr=True)
@@ -22,7 +22,8 @@ class MapProgress:
             progress.TimeElapsedColumn(),
             progress.TimeRemainingColumn(),
             console=console,
-            # Prints appear above the bar, but output for a file or pipe must still go there.
+            # Redirect stdout so that printed text appears above the bar. Skip this if stdout is a
+            # file or pipe, which would lose the text.
             redirect_stdout=Console().is_terminal,
         )
         self._label = label

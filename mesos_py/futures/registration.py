@@ -1,4 +1,4 @@
-"""`register_joblib`, which can be imported without joblib."""
+"""`register_joblib`, in a module that can be imported even if joblib is not installed."""
 
 from __future__ import annotations
 

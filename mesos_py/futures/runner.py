@@ -1,4 +1,4 @@
-"""The process in a worker that runs calls, one at a time, for its supervisor."""
+"""The child process of a worker that runs the user's function calls, one at a time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 def run_chunk(function: Any, chunk: Iterable[tuple[Any, ...]]) -> list[Any]:
-    """Run several calls of a `map` as one."""
+    """Apply `function` to several items of a `map` in one remote call."""
     return [function(*args) for args in chunk]
 
 
@@ -35,7 +35,8 @@ class _Runner:
         self._marker = marker
         self._host = host
         self._pid = os.getpid()
-        # The script's globals that the initializer uses. Calls do not overwrite them.
+        # The names of the script's globals that the initializer uses. Unpickling a later call must
+        # not overwrite their values.
         self._initialized: list[str] = []
 
     def serve(self) -> None:
@@ -87,7 +88,8 @@ class _Runner:
                 pass
         if frame.kind == Kind.CALL:
             return function(*args, **kwargs)
-        # A notebook may redefine the functions and classes that the initializer merely calls.
+        # Later calls may overwrite the functions and classes that the initializer leaves unchanged,
+        # because a notebook may redefine them.
         code = {name: v for name, v in shared.items() if isinstance(v, FunctionType | type)}
         if function is not None:
             function(*args)
@@ -99,7 +101,7 @@ class _Runner:
             with contextlib.suppress(Exception):
                 stream.flush()
         if os.getpid() != self._pid:
-            # The call forked, and only the parent may answer.
+            # The user's function forked, and this is the child. Only the parent may send the reply.
             os._exit(kind != Kind.RESULT)
         send = self._channel.sendall
         writer = pickling.ChunkWriter(
@@ -114,7 +116,11 @@ class _Runner:
 
 
 def main() -> None:
-    """Serve the supervisor, which passes its socket, the marker file and the host name."""
+    """Run calls for the worker's supervisor process.
+
+    The arguments are the descriptors of a socket and of the file that records the current call ID,
+    and the host name.
+    """
     channel, marker, host = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
     del sys.argv[1:]
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -124,7 +130,8 @@ def main() -> None:
     for descriptor in (channel, marker):
         os.set_inheritable(descriptor, False)
     sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    # The task's user may have no access to the directories above its sandbox.
+    # Fall back to a /proc path, because the task's user may be unable to enter the sandbox's parent
+    # directories.
     sandbox = Path.cwd() if os.access(Path.cwd(), os.R_OK) else Path(f"/proc/{os.getppid()}/cwd")
     sys.path[:0] = [str(sandbox), str(sandbox / MODULES_DIRECTORY)]
     _Runner(socket.socket(fileno=channel), marker, host).serve()

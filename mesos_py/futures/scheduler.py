@@ -1,4 +1,4 @@
-"""The framework that runs the calls of one worker size."""
+"""The scheduler that runs function calls on workers of one resource size."""
 
 from __future__ import annotations
 
@@ -54,9 +54,10 @@ _TICK_S: Final = 0.25
 _CROWDED_IDLE_S: Final = 0.5
 # How long a shutdown lets idle workers run their exit handlers.
 _EXIT_S: Final = 3.0
-# A preemption that loses this much of a call is worth a warning.
+# Log a warning if a preemption kills a call that has run for this long.
 _WARN_LOST_S: Final = 60.0
-# Larger calls are not batched, because they are slow to resend if a worker returns them.
+# Larger calls are not batched, because they are slow to resend if a worker hands them back
+# unstarted.
 _MAX_BATCHED_BYTES: Final = 64 * 1024
 
 
@@ -70,7 +71,7 @@ class _Pending(NamedTuple):
 class _Worker:
     name: str
     host: str
-    # Set if the worker listens only on this address.
+    # The loopback address, if the worker listens only on loopback.
     loopback: str | None
     port: int
     link: Link
@@ -83,12 +84,15 @@ class _Worker:
 
 
 class CallScheduler(PoolScheduler[CallPool]):
-    """Connects a `Dispatcher` to a pool of workers. Public methods are thread-safe.
+    """A scheduler that connects a `Dispatcher` to a pool of workers.
 
-    `crowded` returns whether another size waits for resources. `ended` is called last.
+    Public methods are thread-safe.
+
+    `crowded` returns whether workers of another size are waiting for resources. `ended` is called
+    once the scheduler has stopped.
 
     Attributes:
-        blocked: Whether this size waits for resources.
+        blocked: Whether this scheduler's workers are waiting for resources.
         closing: Set this to stop once all calls have ended.
         expired: Whether the master removed the framework while the client was out of contact.
         stopped: Set once all futures have ended and the framework is gone.
@@ -137,7 +141,8 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._stop_at_s = math.inf
         self._failover_due_s = 0.0
         self._ids = itertools.count(1)
-        # Orders `submit` and `_stop`, so that no future is added after the last one has failed.
+        # Serializes `submit` and `_stop`, so that no future is added after `_stop` has failed the
+        # pending futures.
         self._lock = threading.RLock()
         self._pending: dict[int, _Pending] = {}
         self._failure: tuple[str, BaseException | None] | None = None
@@ -154,7 +159,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._driver.start()
 
     def wait_until_subscribed(self) -> None:
-        """Wait for the master's answer. Raises MasterUnreachable or Refused."""
+        """Wait until the framework has subscribed. Raises MasterUnreachable or Refused."""
         self._answered.wait()
         if self._master_ip is None:
             self._driver.join()
@@ -172,7 +177,8 @@ class CallScheduler(PoolScheduler[CallPool]):
                 self._pending[call.id] = _Pending(future, chunks, limit_s)
                 self._core.post(functools.partial(self._dispatcher.submit, call))
             except BaseException:
-                # After a Ctrl-C, a shutdown must not wait for a call that was never queued.
+                # Ctrl-C may have interrupted the queuing. Cancel the future, or a shutdown would
+                # wait for it forever.
                 future.cancel()
                 raise
         return future
@@ -296,7 +302,8 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._crowded():
             idle_s = min(idle_s, _CROWDED_IDLE_S)
         for name in self._dispatcher.retire(idle_s, now_s):
-            # No kill is needed: the worker exits by itself, even while the master is away.
+            # Closing the connection makes the worker exit. Unlike a kill, this works while the
+            # master is unreachable.
             self._workers.pop(name).link.close()
             self._pool.drop(name, now_s)
             self._exiting.add(name)
@@ -411,8 +418,8 @@ class CallScheduler(PoolScheduler[CallPool]):
     # --- Core thread: stopping -------------------------------------------------------------------
 
     def _on_error(self, message: str) -> None:
-        # An expired failover timeout and a teardown give the same message. Only an expiry allows a
-        # new subscription.
+        # The master sends the same message after a failover timeout and after a teardown. The
+        # executor may subscribe again only after a timeout.
         if message.endswith("has been removed") and self._pool.may_have_expired(time.time()):
             self.expired = True
             message += " while the client was suspended or cut off; submit the call again"
@@ -435,7 +442,8 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._driver.stop()
         self._io.stop()
         for call_id in list(self._pending):
-            # A done callback may raise even SystemExit.
+            # Failing a future runs the user's done callbacks, which may raise anything, even
+            # SystemExit.
             with contextlib.suppress(BaseException):
                 self._pending.pop(call_id).future.fail(_broken(reason, cause))
         self._core.stop()

@@ -1,4 +1,4 @@
-"""Discovery of the modules beside the main script that workers need."""
+"""Find the modules in the main script's directory that must be sent to workers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from mesos_py.telemetry import logs
 
 log = logs.get("futures")
 
-# Much faster than parsing. A false match at worst sends a module that is not needed.
+# Finds import statements much faster than parsing would. At worst, a false match sends an unneeded
+# module to the workers.
 _IMPORT: Final = re.compile(r"\bfrom[ \t]+(\w*)[\w.]*[ \t]+import\b|\bimport[ \t]+([\w., \t]+)")
 _INSTALLATION: Final = Path(__file__).resolve().parents[2]
 
@@ -47,14 +48,15 @@ class ScriptModules:
             self._add(set(_imports(script.read_bytes())))
 
     def update(self, code: CodeType | None) -> None:
-        """Add the modules that were imported since the last call, and any that `code` names."""
+        """Add the modules imported since the last update, and the modules that `code` imports."""
         with self._lock:
             if len(sys.modules) == self._module_count and code in self._scanned:
                 return
             names = set(sys.modules.copy())
             self._module_count = len(names)
             self._scanned.add(code)
-            # A notebook has no source file in which to find the imports inside its functions.
+            # Scan the bytecode of the main module's functions for imports, because a notebook has
+            # no source file.
             functions = filter(inspect.isfunction, pickling.main_globals().copy().values())
             for each in (
                 code,
@@ -84,7 +86,7 @@ class ScriptModules:
             self.bundles.append(pickling.dump(files))
 
     def _files(self, name: str) -> list[Path]:
-        """Return a top-level module's code, if the client would import it from the root."""
+        """Return a top-level module's files, if it is imported from the script's directory."""
         try:
             spec = importlib.util.find_spec(name)
         except (ImportError, ValueError):

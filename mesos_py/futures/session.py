@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-# Exit hooks run in reverse order. Host names are resolved on this module's threads, so its hook
-# must be registered before ours.
+# Import this module first, so that its exit hook runs after `_finish_at_exit`: hooks run in reverse
+# order. Its threads resolve host names, which the remaining calls may still need.
 import concurrent.futures.thread  # noqa: F401
 import os
 import sys
@@ -24,7 +24,10 @@ _open_sessions: set[Session] = set()
 
 
 class Session:
-    """What an executor shares with the executors that its `options` returns. Thread-safe."""
+    """The schedulers and the upload of a `ClusterExecutor`. Thread-safe.
+
+    The executor shares this state with the views that its `options` method returns.
+    """
 
     def __init__(self, settings: Settings, upload: Upload | None) -> None:
         self.settings = settings
@@ -32,12 +35,12 @@ class Session:
         self._upload = upload
         self._pid = os.getpid()
         self._lock = threading.RLock()
-        # Replaced instead of modified, so that readers need no lock.
+        # Copy-on-write, so that readers need no lock.
         self._schedulers: dict[ExecutorSize, CallScheduler] = {}
         self._closed = False
 
     def start(self, size: ExecutorSize) -> None:
-        """Subscribe and send the upload. Raises MesosPyError."""
+        """Subscribe to the master and upload the local files. Raises MesosPyError."""
         try:
             _open_sessions.add(self)
             self._scheduler(size).wait_until_subscribed()
@@ -60,7 +63,10 @@ class Session:
             return self._scheduler(options.size).submit(function, chunks, options)
 
     def abandon(self) -> None:
-        """Stop after the remaining calls. Takes no lock, because garbage collection calls it."""
+        """Shut down once the remaining calls have ended.
+
+        This method takes no lock, because the garbage collector can call it at any point.
+        """
         self._closed = True
         for scheduler in self._schedulers.values():
             scheduler.closing = True
@@ -126,5 +132,6 @@ def _finish_at_exit() -> None:
             session.shutdown(wait=True, cancel=False)
 
 
-# The standard executors use this hook too. `atexit` runs when threads can no longer start.
+# Use the same hook as the standard executors. `atexit` handlers run too late, when new threads can
+# no longer start.
 threading._register_atexit(_finish_at_exit)  # type: ignore[attr-defined]

@@ -22,7 +22,7 @@ from mesos_py.version import VERSION
 
 _MIN_MEM_MB: Final = 64
 _MAX_MEM_MB: Final = 64 * 2**20
-# Without these, numerical libraries start a thread for every core of the machine.
+# Unless these variables are set, numerical libraries start a thread for every core of the machine.
 _THREAD_VARIABLES: Final = (
     "OMP_NUM_THREADS",
     "OPENBLAS_NUM_THREADS",
@@ -53,7 +53,7 @@ Duration = float | str | timedelta
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What the workers of all sizes have in common."""
+    """The settings of a `ClusterExecutor` that apply to all of its workers."""
 
     master: str
     identity: Identity
@@ -95,7 +95,7 @@ class CallOptions:
     rerun: bool = True
 
     def updated(self, **given: object) -> CallOptions:
-        """Return a copy with the values that are not None. Raises InvalidValue."""
+        """Return a copy with the given options replaced, ignoring None. Raises InvalidValue."""
         return replace(self, **{k: _CHECKS[k](k, v) for k, v in given.items() if v is not None})
 
     @property
@@ -127,12 +127,15 @@ def positive(field: str, value: object, high: int = sys.maxsize) -> int:
 
 
 def variables(env: object) -> dict[str, str]:
-    """Copy a mapping of any type, such as `os.environ`. Raises InvalidValue."""
+    """Validate environment variables from any mapping, such as `os.environ`.
+
+    Raises InvalidValue.
+    """
     return fields.texts("env", dict(env) if isinstance(env, Mapping) else env)
 
 
 def as_list(given: object) -> list[Any]:
-    """Return the items of an argument that may also be a single string or path."""
+    """Convert an argument to a list. A single string or path becomes a list of one item."""
     if isinstance(given, Iterable) and not isinstance(given, str | bytes | os.PathLike):
         return list(given)
     return [] if given is None else [given]

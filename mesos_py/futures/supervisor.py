@@ -1,7 +1,8 @@
-"""The main process of a worker task. It serves one client, and ends with that connection.
+"""The main process of a worker task. It serves one client, and exits on disconnection.
 
-Calls run in a child process, the runner. The supervisor runs no user code, so it can enforce time
-limits, report crashes and return waiting calls whatever the current call does.
+Calls run in a child process, the runner. This process, the supervisor, runs no user code. Whatever
+a call does, the supervisor can enforce time limits, report crashes and hand unstarted calls back to
+the client.
 """
 
 from __future__ import annotations
@@ -32,25 +33,28 @@ _CLIENT_WAIT_S: Final = 30.0
 # After this time, the calls of a batch that have not started go back to the client.
 _RETURN_AFTER_S: Final = 0.05
 _EXIT_S: Final = 2.0
-# Time for the agent to report an OOM kill, or to go on and kill the supervisor as well.
+# How long to wait after a signal kills the runner process. In that time, the agent can report an
+# OOM kill, or kill this process too.
 _KILL_REPORT_S: Final = 1.0
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
-# Defines no global variable, because the runner's main module receives the client's.
+# This command must define no globals, because the runner's `__main__` module receives the globals
+# of the client's script.
 _RUNNER: Final = "__import__('importlib').import_module('mesos_py.futures.runner').main()"
 
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class _RunnerProcess:
-    """A runner and its process group."""
+    """The child process that runs calls, and its process group."""
 
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
 
     def __init__(self, host: str, stdout: int, stderr: int) -> None:
         self._channel, theirs = socket.socketpair()
-        # The runner notes each call's ID here, which is cheaper than a message.
+        # The runner writes the ID of each call that it starts to this in-memory file, which is
+        # cheaper than sending a message.
         self._marker = memfd_create("call")
         with theirs:
             passed = theirs.fileno(), self._marker
@@ -87,7 +91,8 @@ class _RunnerProcess:
         return self._process.wait()
 
     def _watch(self) -> None:
-        # Leave the zombie, so that no other process can get the ID before `stop` signals it.
+        # Wait without reaping the process, so that its PID cannot be reused before `stop` signals
+        # it.
         os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOWAIT)
         # Shut down the socket explicitly, because a child of the runner may still hold it open.
         self._disconnect()
@@ -146,7 +151,7 @@ class _Supervisor:
                 self._timer = self._timer or self._loop.call_later(_RETURN_AFTER_S, self._return)
 
     def _return(self) -> None:
-        """Send the results so far, and return the calls that wait behind the current one."""
+        """Send the buffered results, and hand the queued, unstarted calls back to the client."""
         self._timer = None
         while self._busy and not self._calls.empty():
             self._output += Frame(Kind.RETURNED, self._calls.get_nowait()[0].call_id).encode()
@@ -288,12 +293,13 @@ async def _serve(settings: dict[str, Any]) -> str | None:
 
 def main() -> None:
     """Run the worker that the settings in the environment describe."""
-    # An image may start outside the sandbox. A task without an image is already there, but may lack
-    # access to the sandbox's parent directories.
+    # A container with an image may start outside the sandbox. A task without an image starts
+    # inside, but its chdir can fail if the sandbox's parent directories are inaccessible.
     with contextlib.suppress(PermissionError):
         os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     with contextlib.suppress(AttributeError):
-        # Make glibc release each chunk of a large argument as the runner takes it over.
+        # Make glibc return each chunk of a large argument to the OS once the chunk has been passed
+        # to the runner process.
         mallopt = ctypes.CDLL(None).mallopt
         mallopt(_M_MMAP_THRESHOLD, wire.CHUNK_BYTES // 2)
         mallopt(_M_TRIM_THRESHOLD, 4 * wire.CHUNK_BYTES)

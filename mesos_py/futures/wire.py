@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     import asyncio
 
 CHUNK_BYTES: Final = 2**20
-# The fields of a `Frame`, with the length in place of the data.
+# The wire format of a `Frame`: its fields in order, with the data's length in place of the data.
 HEADER: Final = struct.Struct("!BQd?I")
 SETTINGS_VARIABLE: Final = "MESOS_PY_FUTURES_WORKER"
-# Where a worker's sandbox keeps the modules from beside the client's script.
+# The directory in a worker's sandbox for the local modules of the client's script.
 MODULES_DIRECTORY: Final = ".script-modules"
 TLS_NAME: Final = "futures.mesos-py.invalid"
 
@@ -42,7 +42,10 @@ class Kind(IntEnum):
 
 
 class Frame(NamedTuple):
-    """A part of a message. `seconds` is a call's time limit or 0, and in a reply its duration."""
+    """A part of a message.
+
+    In a call, `seconds` is the time limit, or 0 for none. In a reply, it is the call's duration.
+    """
 
     kind: int
     call_id: int = 0
@@ -67,7 +70,7 @@ async def read_frame(reader: asyncio.StreamReader) -> Frame:
 
 
 def keep_alive(connection: socket.socket) -> None:
-    """Let the kernel close an idle connection two minutes after the peer's machine vanishes.
+    """Enable TCP keepalive, to close an idle connection two minutes after the peer host dies.
 
     Unlike a heartbeat, this tolerates a peer that is merely busy or paused.
     """

@@ -1,1 +1,1 @@
-"""What this process may use of its host."""
+"""Detect the CPUs, memory and cgroups that are available to this process."""

@@ -1,4 +1,4 @@
-"""The CPUs and memory that an affinity mask and cgroup limits leave to this process."""
+"""Compute the CPUs and memory available to this process, from its CPU affinity and cgroups."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.host.cgroup_mounts import choose_mounts, lineage, mounts_of, own_g
 
 
 class Capacity(NamedTuple):
-    """CPUs, which a CFS quota can make a fraction, and memory."""
+    """An amount of CPU and memory. `cpus` can be fractional under a CFS quota."""
 
     cpus: float
     mem_bytes: int
@@ -25,7 +25,7 @@ def own_cgroups() -> list[str]:
 
 
 def capacity(cgroups: Iterable[str]) -> Capacity:
-    """Return what a process with our affinity mask may use below all of these cgroups."""
+    """Return the CPUs and memory that this process's affinity mask and all `cgroups` allow."""
     cpus: float = len(os.sched_getaffinity(0))
     mem_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     for path in cgroups:

@@ -25,11 +25,11 @@ CONSOLE: Final = "mesos-py-console"
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What a route requires before its handler runs.
+    """The authentication and permission that a route requires before its handler runs.
 
     Attributes:
-        realm: The realm whose flag requires a login. None never requires one.
-        action: A permission to require. Handlers check those that depend on the request.
+        realm: The realm that decides whether callers must authenticate. None means never.
+        action: A permission to require. Handlers check request-specific permissions.
         target: The object of `action`.
         write_realm: The realm for methods other than GET and HEAD, if it differs.
         identify: Replaces `Guard.caller` on routes that accept proxied requests or job tokens.
@@ -93,8 +93,8 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
 
 
 def check_host(guard: Guard, request: web.Request) -> None:
-    """Raise Forbidden if a request that needs no login may come from DNS rebinding."""
-    # With TLS, the browser has checked the name against the certificate.
+    """Raise Forbidden if an unauthenticated request may be a DNS rebinding attack."""
+    # TLS requests are safe, because the browser has checked the host name against the certificate.
     if is_rebinding(request.headers, guard.browser_hosts) and not request.secure:
         caller = Caller(guard.policy, peer=request.remote or "")
         raise caller.denied("a browser request", request.host, "not in --http-allowed-hosts")

@@ -10,10 +10,10 @@ from aiohttp.http_exceptions import HttpProcessingError
 
 from mesos_py.errors import InvalidValue, TooLarge
 
-# Arguments of `web.AppRunner` that bound what a connection holds before its login is checked.
-# aiohttp would decompress bodies as they arrive, so `read_body` does that instead.
+# `web.AppRunner` arguments that limit a connection's memory use before authentication. aiohttp
+# would decompress bodies as they arrive, so decompression is left to `read_body`.
 SERVER_OPTIONS: Final[dict[str, Any]] = {"auto_decompress": False, "max_headers": 64}
-# The largest body that is read from a peer that has yet to prove who it is.
+# The maximum body size for a peer that has not authenticated yet.
 ANONYMOUS_BODY_BYTES: Final = 64 * 1024
 
 
@@ -32,7 +32,7 @@ async def read_body(request: web.Request, limit: int) -> bytes:
     except (web.RequestPayloadError, HttpProcessingError) as error:
         raise InvalidValue("body", "", f"is malformed: {error}") from None
     body = b"".join(chunks)
-    # Other values are ignored, because some clients put their charset there.
+    # Ignore unknown Content-Encoding values, because some clients put their charset in that header.
     return _decompress(body, encoding, limit) if body and encoding in ("gzip", "deflate") else body
 
 
@@ -50,7 +50,8 @@ def _decompress(data: bytes, encoding: str, limit: int) -> bytes:
         window = -window  # Some clients leave out the zlib header.
     decompressor, chunks, size = zlib.decompressobj(window), [], 0
     try:
-        # Small steps, because zlib's growing output buffer would double the peak memory.
+        # Decompress in small steps, because zlib's growing output buffer would double the peak
+        # memory.
         while chunk := decompressor.decompress(data, 1024 * 1024):
             size += len(chunk)
             check_size(size, limit)

@@ -33,7 +33,7 @@ class Field:
     type: int
     repeated: bool
     required: bool
-    # For maps: the key.
+    # For maps: the field that describes the key.
     key: Field | None
     # For integers: the minimum and maximum.
     bounds: tuple[int, int] | None
@@ -104,7 +104,7 @@ def _field(descriptor: FieldDescriptor, required: bool) -> Field:
 
 
 def key_text(key: str | int) -> str:
-    """Convert a map's key to that of a JSON object."""
+    """Convert a protobuf map key to a JSON object key."""
     return str(key).lower() if isinstance(key, bool) else str(key)
 
 

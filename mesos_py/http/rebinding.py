@@ -1,7 +1,8 @@
-"""Protection against DNS rebinding, for routes that need no login.
+"""Protection against DNS rebinding, for routes that need no authentication.
 
-A web page can point its own domain at a daemon's address and then counts as the same site. Its
-requests still carry that domain in the Host header.
+An attacker's web page can point its own domain at a daemon's address. The browser then treats the
+daemon as the same site. The requests can be detected because their Host header still has the
+attacker's domain.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Collection, Mapping
 
 
 def is_rebinding(headers: Mapping[str, str], allowed_hosts: Collection[str]) -> bool:
-    """Return whether a browser addressed the server by a name that a stranger may control."""
+    """Return whether a browser addressed the server by a name that an attacker may control."""
     return _is_browser(headers) and not _is_trusted(headers.get("Host", ""), allowed_hosts)
 
 
@@ -19,8 +20,8 @@ def _is_browser(headers: Mapping[str, str]) -> bool:
     if "Origin" in headers or "Sec-Fetch-Site" in headers:
         return True
     # A same-origin GET over plain HTTP has neither header, and a page can replace User-Agent. But a
-    # page cannot remove Accept-Language or add Sec-Fetch-Mode. Node.js sends both, so
-    # Accept-Language alone identifies a browser.
+    # page cannot remove Accept-Language or add Sec-Fetch-Mode. Node.js sends both of these headers,
+    # so Accept-Language without Sec-Fetch-Mode identifies a browser.
     if "Accept-Language" in headers:
         return "Sec-Fetch-Mode" not in headers
     agent = headers.get("User-Agent", "")
@@ -29,7 +30,8 @@ def _is_browser(headers: Mapping[str, str]) -> bool:
 
 def _is_trusted(host: str, allowed_hosts: Collection[str]) -> bool:
     name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0].lower()
-    # Nobody can register a name without a dot, and IPv6 addresses usually have none.
+    # Trust a name without a dot, because an attacker cannot register it as a domain. This also
+    # covers most IPv6 addresses.
     if "." not in name or "*" in allowed_hosts:
         return True
     name = name.removesuffix(".")

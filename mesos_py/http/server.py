@@ -86,8 +86,8 @@ class Routes:
     ) -> None:
         """Register a handler for `path` and, unless `exact`, for the paths below it.
 
-        Without `access`, the route requires a login and the get_endpoints permission. `refuse`
-        formats its errors, which are plain text by default.
+        Without `access`, the route requires authentication and the get_endpoints permission.
+        `refuse` formats the route's errors, which are plain text by default.
         """
         access = access or http_access.endpoint(path, Realm.OPERATOR)
         self._handlers[_parts(path)] = Route(answer, exact, access, refuse)
@@ -276,7 +276,8 @@ class HttpServer:
             return refusal(HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found"))
         try:
             caller = http_access.admit(self.guard, request, route.access)
-            # Streams and downloads can outlast their credentials and permissions.
+            # Streams and downloads can be long, so abort the request if the caller's credentials or
+            # permissions are revoked.
             untrack = self.guard.track(caller, lambda _: _abort(request), caller.recheck)
             try:
                 return await route.answer(request)
@@ -297,7 +298,7 @@ class HttpServer:
     async def body(self, request: web.Request, limit: int | None = None) -> bytes:
         """Read the request body, up to `limit` bytes if that is below the server's limit.
 
-        Raises TooLarge, InvalidValue if it is malformed, or HttpRefusal if it is late.
+        Raises TooLarge, InvalidValue for a malformed body, or HttpRefusal if reading times out.
         """
         limit = min(limit or self._limits.body_bytes, self._limits.body_bytes)
         try:
@@ -309,7 +310,8 @@ class HttpServer:
         except TimeoutError:
             raise HttpRefusal(408, f"body: not received within {self._limits.body_s:g} s") from None
         except InvalidValue as error:
-            # aiohttp reports the errors in the framing, but does not decompress.
+            # Count only Content-Encoding errors here. Framing errors are counted when aiohttp
+            # reports them.
             self.unreadable += error.field == "Content-Encoding"
             raise
 

@@ -1,4 +1,4 @@
-"""What the master and the agent keep of a task in their histories."""
+"""The task records that the master and the agent store in their task histories."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Final
 from mesos_py.errors import shortened
 from mesos_py.v1 import types_pb2 as pb
 
-# gRPC metadata with which a master vouches for `ReadLogRequest.sandbox`. An older master would
-# relay that field from its client unchecked.
+# gRPC metadata that tells the agent that the master itself set `ReadLogRequest.sandbox`. An older
+# master would relay a client's value of that field without checking it.
 NAMES_SANDBOX: Final = ("mesos-py-names-sandbox", "1")
 MAX_PAGE: Final = 1000
 MAX_RECORD_BYTES: Final = 4096
@@ -18,13 +18,16 @@ _LARGE_FIELDS: Final = ("labels", "discovery", "container", "health_check", "lim
 
 
 def kept_statuses(statuses: Sequence[pb.TaskStatus]) -> list[pb.TaskStatus]:
-    """Return the first TASK_RUNNING status, or else the first status, and the last one."""
+    """Return the statuses that the history stores: the task's start and its last status.
+
+    The start is the first TASK_RUNNING status, or the first status if there is none.
+    """
     earlier = [each for each in statuses[:-1] if each.state == pb.TASK_RUNNING] or statuses[:-1]
     return [*earlier[:1], *statuses[-1:]]
 
 
 def trim(task: pb.Task) -> None:
-    """Remove the free-form parts of an oversized task, so that it cannot displace many others."""
+    """Remove the free-form fields of an oversized task, so that it cannot fill the history."""
     if task.ByteSize() <= MAX_RECORD_BYTES:
         return
     task.DiscardUnknownFields()
@@ -38,6 +41,6 @@ def trim(task: pb.Task) -> None:
 
 
 def launch_key(task: pb.Task) -> tuple[str, str, str, float]:
-    """Identify one launch of a task, whose IDs may be reused."""
+    """Return a key that identifies one launch of a task, even if its task ID is reused."""
     at_s = task.launched_time or task.ended_time
     return task.framework_id.value, task.task_id.value, task.agent_id.value, at_s

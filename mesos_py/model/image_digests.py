@@ -15,14 +15,14 @@ _SHOWN_CHARS: Final = len("sha256:") + 12
 
 
 def pin(container: ContainerInfo, digest: str, *, has_peers: bool) -> None:
-    """Make a container run `digest`, which is "" until a task of the run has reported one."""
+    """Pin a container's image to `digest`, which is "" until a task of the run reports one."""
     if not has_image(container) or "@" in image_name(container):
         return
     if digest:
         container.image_digest = digest
     elif has_peers:
-        # Resolve the tag again. A cached image may differ from the one on the peers' agents, and
-        # the peers may be unable to pull its digest.
+        # Resolve the tag in the registry again. This agent's cached image may differ from the image
+        # on the other tasks' agents, which may be unable to pull the cached digest.
         container.refresh_image = True
 
 
@@ -38,7 +38,7 @@ def pinned_name(name: str, digest: str) -> str:
 
 
 def explain_pin(name: str) -> str:
-    """Return the note for a failed pull of a digest that the user never named."""
+    """Return a note for a failed pull that explains why the image was pinned to a digest."""
     return f"the run is pinned to this digest of {name!r} because its first task started with it"
 
 
@@ -48,7 +48,7 @@ def short_digest(digest: str) -> str:
 
 
 def digest_conflict(pinned: str, reported: str) -> str:
-    """Return a message if a task reported another digest than that of its run, or else ""."""
+    """Return a message if a task's image digest differs from the pinned digest, or else ""."""
     if not pinned or reported in ("", pinned):
         return ""
     return f"image digest {short_digest(reported)} differs from the run's {short_digest(pinned)}"

@@ -1,4 +1,4 @@
-"""Queries about the image and the mounts of a `ContainerInfo`, of either type."""
+"""Queries about the image and the mounts of a `ContainerInfo` of type DOCKER or MESOS."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final
 
 from mesos_py.v1 import types_pb2 as pb
 
-# The variable that names the start directory on runc for an image without WORKDIR. Older agents
-# ignore a variable, whereas they would refuse an unknown Docker parameter.
+# The environment variable that sets the working directory on runc if the image has no WORKDIR. A
+# variable is used because older agents ignore it, but would reject an unknown Docker parameter.
 DEFAULT_WORKDIR: Final = "MESOS_PY_DEFAULT_WORKDIR"
 
 
 def has_image(container: pb.ContainerInfo | None) -> bool:
-    """Return whether the container has a file system of its own."""
+    """Return whether the container runs an image."""
     if container is None:
         return False
     return container.type == pb.ContainerInfo.DOCKER or container.mesos.HasField("image")

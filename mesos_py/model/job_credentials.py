@@ -1,4 +1,4 @@
-"""The token with which a submission's tasks may act on their own submission."""
+"""Job tokens, which let the tasks of a submitted batch job call the API for that job only."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PROBE_PATH: Final = "/credential"
 
 
 def credential_key(token: str) -> str:
-    """Return the registry key of a valid token. Its JSON record has `number` and `owner`."""
+    """Return the registry key for a job token. The JSON record has `number` and `owner`."""
     import hashlib
 
     return "jobs/submissions/token/" + hashlib.sha256(token.encode(errors="replace")).hexdigest()

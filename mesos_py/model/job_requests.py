@@ -11,7 +11,7 @@ from mesos_py.http.error_responses import status_of
 from mesos_py.v1.jobs_pb2 import Request, Response
 
 PREFIX: Final = "/jobs/v1"
-# The task label that holds the name of its job.
+# The label that holds the name of the task's job.
 JOB_LABEL: Final = "mesos_py.job"
 MAX_BODY_BYTES: Final = 1024 * 1024
 # The query parameter that makes a request a long poll.
@@ -68,7 +68,8 @@ def content_of(response: Response) -> Any:
         return content
     kind = _CLASSES.get(content["code"], errors.MesosPyError)
     error = kind(*(content[name] for name in _arguments(kind) or ("message",)))
-    # A value that was converted to text would otherwise be quoted.
+    # Restore the original message. Rebuilding it would add quotes around a value that was sent as
+    # text.
     error.message, error.args = content["message"], (content["message"],)
     raise error
 
@@ -80,7 +81,7 @@ def _arguments(kind: type[errors.MesosPyError]) -> tuple[str, ...]:
 
 
 def _plain(value: object) -> object:
-    """Return a value if it is short and valid in JSON, or else a short text for it."""
+    """Return `value` if it has a short JSON encoding, or else an abbreviated string form."""
     try:
         if len(json.dumps(value, allow_nan=False)) <= 200:
             return value

@@ -1,4 +1,4 @@
-"""The CPU time and memory that an agent grants every container, however little it asks for."""
+"""The minimum CPU and memory that an agent gives every container, even if it requests less."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ MINIMUM: Final = Resources.of(cpus=MIN_CPUS, mem=MIN_MEM_MB)
 
 
 def charged_size(asked: Resources) -> Resources:
-    """Raise a task's unreserved size to the minimum, so that quotas count what it may use."""
+    """Round a task's unreserved resources up to the minimum, so that quotas count what it gets."""
     short = {name: milli - asked.scalars.get(name, 0) for name, milli in MINIMUM.scalars.items()}
     return asked + Resources({name: milli for name, milli in short.items() if milli > 0})
 
 
 def rounding_notes(asked: Resources) -> list[str]:
-    """Describe each amount that `charged_size` raises, starting with the resource's name."""
+    """Return a note for each resource that `charged_size` rounds up, starting with its name."""
     return [
         f"{name}: {asked.scalar(name):g}: raised to {least}{unit}, the least that a task gets"
         for name, least, unit in (("cpus", MIN_CPUS, ""), ("mem", MIN_MEM_MB, " MB"))

@@ -1,12 +1,12 @@
 """The stream in which an agent sends a sandbox file or directory.
 
-`ReadLog` serves it under the virtual path `PREFIX + PATH`, so every master relays and authorizes it
-like a log. Each chunk holds whole records, in this grammar:
+`ReadLog` serves the stream under the virtual path `PREFIX + PATH`, so every master relays and
+authorizes it like a log. Each chunk holds whole records, in this grammar:
 
     entry = FILE DATA* (END | ABORT) | DIRECTORY (entry | LINK | MISSING)* END
 
-MISSING may also come between the DATA of a rotated log. Unlike tar, the stream can withdraw a file
-that shrinks while it is read, and names are single components.
+MISSING may also come between the DATA records of a rotated log. Unlike tar, the stream can abort a
+file that shrinks while it is read, and names are single path components.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from typing import Final, NamedTuple
 
 from mesos_py.errors import MesosPyError
 
-# The number is the format's version. Agents that do not know it reject the absolute path.
+# The number is the archive format's version. An agent that lacks this version rejects the request,
+# because the path is absolute.
 PREFIX: Final = "/archive/1/"
 MAX_DEPTH: Final = 100
 _HEADER: Final = struct.Struct("!BHQHI")

@@ -1,4 +1,4 @@
-"""The rules for a task's set-up steps and sidecars, which job files and the master share."""
+"""Validation of a task's set-up steps and sidecars, shared by job files and the master."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 # The name that stands for the task's own command.
 MAIN: Final = "main"
-# The limit for each of the two lists.
+# The maximum number of set-up steps, and also of sidecars, in one task.
 MAX_ENTRIES: Final = 16
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 
 
 def processes_of(task: pb.TaskInfo) -> Iterator[tuple[str, pb.TaskProcess]]:
-    """Yield the steps and sidecars, each with its field, such as "setup[0]"."""
+    """Yield a task's set-up steps and sidecars, each with its field path, such as "setup[0]"."""
     for field, entries in (("setup", task.setup), ("sidecars", task.sidecars)):
         for number, each in enumerate(entries):
             yield f"{field}[{number}]", each

@@ -9,7 +9,7 @@ from mesos_py.config.types import duration_s, duration_text
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import GraceLimits, KillPolicy
 
-# The grace period of `mesos-py run` and of jobs.
+# The default kill grace period of `mesos-py run` and of jobs.
 DEFAULT_GRACE_S: Final = 10.0
 DEFAULT_NOTICE_SIGNAL: Final = "SIGUSR1"
 
@@ -32,7 +32,7 @@ _NAMES: Final = {
 
 
 class Notice(NamedTuple):
-    """A signal that a task gets `before_s` ahead of its time limit."""
+    """A warning signal that a task gets `before_s` seconds before its time limit."""
 
     before_s: float
     signal: str = DEFAULT_NOTICE_SIGNAL
@@ -48,7 +48,7 @@ def signal_name(field: str, value: object) -> str:
 
 
 def stop_signal_name(field: str, value: object) -> str:
-    """Return the full name of a signal on which a program can shut down. Raises InvalidValue."""
+    """Return the full name of a stop signal, which must not be SIGSTOP. Raises InvalidValue."""
     name = signal_name(field, value)
     if name == "SIGSTOP":
         raise InvalidValue(field, value, "only suspends a process, and cannot be handled")
@@ -64,7 +64,10 @@ def notice_signal_name(field: str, value: object) -> str:
 
 
 def parse_notice(field: str, value: object, limit_field: str, limit_s: float | None) -> Notice:
-    """Read "[SIGNAL@]DURATION", a notice of the time limit `limit_field`. Raises InvalidValue."""
+    """Parse "[SIGNAL@]DURATION", a warning signal that is sent before a time limit.
+
+    `limit_field` names the option that sets the limit. Raises InvalidValue.
+    """
     if limit_s is None:
         raise InvalidValue(field, value, f"requires {limit_field}")
     signal, before = DEFAULT_NOTICE_SIGNAL, value
@@ -78,7 +81,7 @@ def parse_notice(field: str, value: object, limit_field: str, limit_s: float | N
 
 
 def grace_warning(field: str, grace_s: float, limits: GraceLimits) -> str:
-    """Return a warning if a master would not always allow a grace period, or else ""."""
+    """Return a warning if the master's limits may shorten this grace period, or else ""."""
     parts = []
     if grace_s > limits.max_seconds:
         parts.append(f"at most {duration_text(limits.max_seconds)} (--max-kill-grace)")
@@ -96,12 +99,12 @@ def ordered_stop(
     notice: Notice | None = None,
     preemption_signal: str = "",
 ) -> KillPolicy.Stop:
-    """Build the `stop` of a kill policy, with which the program gets the signal before its workers.
+    """Build a `KillPolicy.Stop`, which signals the main program before its child processes.
 
     Args:
         signal: The signal. Defaults to the image's `STOPSIGNAL`, or else SIGTERM.
         after_s: The run time after which the agent stops the task, which ends as overdue.
-        notice: A signal ahead of `after_s`.
+        notice: A warning signal to send before `after_s`.
         preemption_signal: Replaces `signal` on a preemption, a drain or the agent's shutdown.
 
     Raises:

@@ -8,6 +8,9 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def devices_of(statuses: Iterable[pb.TaskStatus]) -> list[str]:
-    """Return the names in the last status that has any. The master's own statuses have none."""
+    """Return the device names from the latest status that lists devices.
+
+    Statuses that the master generates never list devices.
+    """
     named = [each.container_status.devices for each in statuses if each.container_status.devices]
     return list(named[-1]) if named else []

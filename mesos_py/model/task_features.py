@@ -1,4 +1,4 @@
-"""The fields of `TaskInfo` that an agent must advertise, because older agents would ignore them."""
+"""Optional `TaskInfo` features. Agents advertise support, because older agents ignore them."""
 
 from __future__ import annotations
 

@@ -17,12 +17,15 @@ MOUNTED_FILES: Final = ".mesos-py-files"
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 # A command task with this label reads its stdin from WriteInput calls.
 STDIN_LABEL: Final = "mesos_py.stdin"
-# How long WriteInput waits for a task that does not read.
+# How long WriteInput waits if the task is not reading its stdin.
 INPUT_WAIT_S: Final = 5.0
 
 
 def with_data(request: InputRequest, data: bytes) -> InputRequest:
-    """Return a copy with other data. A reused message keeps every earlier value in its arena."""
+    """Return a copy of `request` with different data.
+
+    Reusing the message would leak memory, because protobuf keeps every earlier value in its arena.
+    """
     result = copy.deepcopy(request)
     result.data = data
     return result

@@ -1,7 +1,7 @@
-"""Labels that tell the master what a task is part of, and so what a kill would cost.
+"""Task labels for gang, service and priority, which the master uses to decide on preemption.
 
-Agents store labels with the task, so a new leader knows these facts before the scheduler returns.
-A task without them is ordinary batch work of priority 0 that runs on its own.
+Agents store labels with the task, so a new leader knows them before the scheduler reconnects. A
+task without these labels is an independent batch task of priority 0.
 """
 
 from __future__ import annotations
@@ -27,24 +27,26 @@ LABELS: Final = (
     PRIORITY_LABEL,
     PAUSABLE_LABEL,
 )
-# Work with a time limit of at most this may pause other tasks. It is ten minutes plus the default
-# grace period of `run` and jobs, which is part of their tasks' limit.
+# The master may pause other tasks for a task whose time limit is at most this. The value is ten
+# minutes plus the default grace period, which `run` and jobs add to the time limit.
 MAX_PAUSING_LIMIT_S: Final = 610.0
-# The longest lease on a pause that the master grants and an agent accepts.
+# The longest time for which one request from the master can pause a task. Agents enforce this limit
+# too.
 MAX_LEASE_S: Final = 3600.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
 
 class UnitLabels(NamedTuple):
-    """The scheduling facts of a task. Names only have to be unique within a framework.
+    """The scheduling labels of a task. Names only have to be unique within a framework.
 
     Attributes:
-        need: The name of the need that the task serves. Resources that are booked for another need
-            of the framework are kept from the task's claim.
+        need: The name of the declared `Need` that the task fulfills. In a transaction, the task
+            cannot take resources that are set aside for another `Need` of the framework.
         gang: A name that is shared by tasks that all stop if one of them is killed.
         service: The name of the service that the task is an instance of.
-        min_ready: The ready instances that batch work must leave the service. One is always left.
+        min_ready: The number of ready instances that the service keeps when batch work preempts it.
+            At least one instance is always kept.
         priority: The rank among the user's own work, highest first.
         pausable: Whether the master may pause the task to lend its CPUs to short work. A gang is
             paused whole, and only if all members allow it. Services are never paused.
@@ -58,14 +60,14 @@ class UnitLabels(NamedTuple):
     pausable: bool = False
 
     def add_to(self, task: TaskInfo) -> None:
-        """Add the labels that differ from the default to a task that has none of them."""
+        """Add the labels with non-default values to a task, which must not have them yet."""
         for key, value in zip(LABELS, self, strict=True):
             if value:
                 task.labels.labels.add(key=key, value="true" if value is True else str(value))
 
 
 def is_short(limit_s: float | None) -> bool:
-    """Return whether a task with this time limit, or with none, may pause other tasks."""
+    """Return whether a task's time limit is short enough for other tasks to be paused for it."""
     return limit_s is not None and limit_s <= MAX_PAUSING_LIMIT_S
 
 

@@ -1,4 +1,4 @@
-"""The dialect of Jinja in which templates are written, and its checks before any rendering."""
+"""The Jinja dialect of task templates, and the static checks that run before rendering."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _IMPLICIT: Final = ("loop", "caller", "varargs", "kwargs", "self")
 
 
 class References(NamedTuple):
-    """What a template names.
+    """The jobs, ports and secrets that a template refers to.
 
     Attributes:
         jobs: The jobs whose endpoints the template reads.
-        required: The jobs among them that must have a ready endpoint.
-        ports: Each job and port that are named together.
+        required: The subset of `jobs` that must have a ready endpoint.
+        ports: The (job, port name) pairs that the template looks up.
         keys: The table, key and line of each use of `ports` or `secrets` that has no fallback.
     """
 
@@ -40,7 +40,8 @@ class References(NamedTuple):
 
 class _Environment(SandboxedEnvironment):
     def getattr(self, obj: Any, attribute: str) -> Any:
-        # `ports.update` must mean the port of that name, and not the method of a dict.
+        # Look up keys before attributes, so that `ports.update` is the port named "update" and not
+        # the dict method.
         if isinstance(obj, dict):
             if attribute in obj:
                 return obj[attribute]
@@ -50,8 +51,8 @@ class _Environment(SandboxedEnvironment):
         return super().getattr(obj, attribute)
 
 
-# Taking the context also keeps Jinja from evaluating output while it compiles, where an error
-# would have no line.
+# `pass_context` stops Jinja from evaluating constant output at compile time, where an error would
+# have no line number.
 @pass_context
 def _printable(_: Context, value: object) -> object:
     """Refuse a value that would print as a memory address, which differs in each rendering."""
@@ -69,7 +70,8 @@ ENVIRONMENT: Final = _Environment(
     finalize=_printable,
     extensions=["jinja2.ext.loopcontrols"],
 )
-# Remove the random functions, whose output would restart or signal a task at every refresh.
+# Remove the random functions. Their output would change at every rendering, and each change can
+# restart or signal the task.
 del ENVIRONMENT.filters["random"], ENVIRONMENT.globals["lipsum"]
 ENVIRONMENT.filters.update(
     b64encode=lambda value: base64.b64encode(str(value).encode(errors="surrogateescape")).decode(),
@@ -85,7 +87,7 @@ def references_of(text: str) -> References:
     lookups = {id(n): n for n in found if isinstance(n, nodes.Name) and n.name in _LOOKUPS}
     named: dict[str, set[str]] = {each: set() for each in _LOOKUPS}
     ports = set()
-    # A template may use `endpoint` for a loop variable.
+    # A template may shadow `endpoint`, for example with a loop variable.
     assigned = {each.name for each in lookups.values() if each.ctx != "load"}
     for call in (each for each in found if isinstance(each, nodes.Call)):
         if (function := lookups.pop(id(call.node), None)) is not None:
@@ -107,7 +109,8 @@ def _keys_in(found: list[nodes.Node]) -> tuple[tuple[str, str, int], ...]:
         match node:
             case nodes.Test() | nodes.Filter(name="default" | "d"):
                 guarded.add(_key_of(node.node))
-            # Do not check a table's keys if the template shadows its name or tests it with `in`.
+            # Do not check the keys of `ports` or `secrets` if the template shadows that name or
+            # tests it with `in`.
             case (
                 nodes.Name(name=name, ctx="store" | "param")
                 | nodes.Operand(expr=nodes.Name(name=name))
@@ -133,7 +136,10 @@ def _needs_literal(function: nodes.Name) -> TemplateSyntaxError:
 
 
 def _nodes_of(text: str) -> list[nodes.Node]:
-    """Parse a template. Fixed limits keep the result independent of the caller's stack depth."""
+    """Parse a template and return its syntax nodes.
+
+    Nesting has fixed limits, so that validity does not depend on the caller's stack depth.
+    """
     brackets = 0
     for line, kind, token in ENVIRONMENT.lex(text):
         if kind == "operator":

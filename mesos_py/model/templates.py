@@ -1,7 +1,7 @@
 """The messages with which a scheduler keeps the templates of its running tasks up to date.
 
-Both travel as executor messages, which can be lost. The scheduler therefore repeats a `Refresh`
-until the agent has answered for every task.
+Requests and replies travel as executor messages, which can be lost. The scheduler therefore repeats
+a `Refresh` until the agent has answered for every task.
 """
 
 from __future__ import annotations
@@ -37,13 +37,14 @@ class Result(NamedTuple):
     """The state of one task's templates after the `Refresh` with this token."""
 
     token: str
-    # Whether the output of a template with `on_change = "restart"` differs from the task's.
+    # Whether a template with `on_change = "restart"` now renders differently from the version that
+    # the task has.
     outdated: bool = False
     problem: str = ""
 
 
 def encode(message: Refresh | Mapping[str, Result]) -> bytes:
-    """Encode a refresh, or results by task ID."""
+    """Encode a scheduler's `Refresh`, or an agent's results by task ID."""
     return json.dumps(message, separators=(",", ":")).encode()
 
 

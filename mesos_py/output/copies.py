@@ -84,7 +84,7 @@ class Copies:
             del self._last[slot]
 
     def excuse(self, task_id: str) -> None:
-        """Keep copying a task's output, but only warn if its agent stops serving it."""
+        """Keep copying a task's output, but treat a failure to read it as a warning only."""
         self._excused.add(task_id)
 
     def give_up(self, task_id: str, title: str) -> None:

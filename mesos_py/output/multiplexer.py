@@ -83,7 +83,8 @@ class Multiplexer:
         self._tasks = tasks
         self._warn = warn
         self._agents: dict[str, _Agent] = {}
-        # The agents whose reads have failed for long. One warning covers them all.
+        # The agents from which log reads have been failing for a long time. They share a single
+        # warning.
         self._overdue: set[str] = set()
         self._slots = asyncio.Semaphore(MAX_RESPONSES)
         self._workers: set[asyncio.Task[None]] = set()

@@ -1,4 +1,4 @@
-"""The operator API calls that read logs, write stdin and explain waits while tasks run."""
+"""The operator API calls that read task logs, write stdin and ask why tasks are waiting."""
 
 from __future__ import annotations
 
@@ -167,8 +167,8 @@ class Relay:
             self._detector.failed(address)
 
     def _stub(self, address: Address) -> OperatorServiceAsyncStub:
-        # Cache by TLS settings too, because an open channel keeps its old, maybe revoked
-        # certificate.
+        # Include the TLS settings in the cache key. An open channel keeps using its old
+        # certificate, which may have been revoked.
         key = (address, self._identity.tls())
         if key not in self._channels:
             self._channels[key] = rpc.open_channel(address, self._identity)

@@ -1,4 +1,4 @@
-"""The scheduler shell that connects an `ExecutorPool` to the cluster."""
+"""The scheduler base class that connects an `ExecutorPool` to the cluster."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ from mesos_py.telemetry import logs
 
 log = logs.get("workers")
 
-# Leave this long before a maintenance window. It covers the longest grace period and the inverse
-# offer's period.
+# Workers leave an agent this long before its maintenance. The time covers the longest kill grace
+# period plus the interval between inverse offers.
 MAINTENANCE_LEAD_S: Final = 40.0
 _LOG_TAIL_BYTES: Final = 1000
 
@@ -51,7 +51,7 @@ PoolT = TypeVar("PoolT", bound=ExecutorPool)
 class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
     """A scheduler that feeds events to a pool and executes its commands.
 
-    The pool and the hooks are used only on the core thread.
+    The pool and the subclass hooks are used only on one thread, the core thread (`_core`).
     """
 
     def __init__(
@@ -84,11 +84,11 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
 
     @abstractmethod
     def _task(self, start: LaunchExecutor) -> TaskInfo:
-        """Build the task of a new member."""
+        """Build the task of a new worker."""
 
     @abstractmethod
     def _on_lost(self, lost: LostExecutor) -> None:
-        """Handle the end of a member's task."""
+        """Handle the end of a worker's task."""
 
     @abstractmethod
     def _on_round(self, now_s: float) -> float | None:
@@ -96,28 +96,28 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
 
     @abstractmethod
     def _give_up(self, message: str) -> None:
-        """Handle repeated failures to start a member."""
+        """Handle repeated failures to start a worker."""
 
     @abstractmethod
     def _crashed(self, error: BaseException) -> None:
         """Handle an exception that ended the core thread."""
 
     def _on_leaving(self, name: str) -> None:
-        """Let a member finish its work, if the pool does not kill it at once."""
+        """Let a departing worker finish its work, if the pool does not kill it immediately."""
 
     def _on_suitable(self, agent_ids: frozenset[str] | None) -> None:
-        """Handle a change in the agents that would fit a member. None means unknown."""
+        """Handle a change in the agents that are large enough for a worker. None means unknown."""
         self._pool.set_suitable(agent_ids)
 
     def _kill_grace_s(self) -> float | None:
-        """Return the grace period for a kill, or None for the task's own."""
+        """Return the kill grace period, or None to use the task's kill policy."""
         return None
 
     # --- Scheduler callbacks ---------------------------------------------------------------------
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        # Implicit reconciliation finds tasks that the pool has given up on. Explicit reconciliation
-        # finds members that were lost.
+        # Reconcile all tasks, to find running tasks that the pool no longer tracks. Then reconcile
+        # the pool's own tasks, to find workers that were lost.
         driver.reconcile_tasks()
         self._core.post(lambda: driver.reconcile_tasks(self._pool.tasks(), until_answered=True))
 
@@ -167,13 +167,16 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
             self._watch_agents()
             self._execute(pool.schedule(now_s))
         wakes = [self._on_round(now_s)]
-        # The commands may have stopped the framework.
+        # Executing the pool's commands may have stopped the framework.
         if not self._stopping:
             wakes += [pool.wake_s(now_s), self._demand.update(lambda: pool.needs(now_s), now_s)]
         return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
 
     def _watch_agents(self) -> None:
-        """Follow the cell state only after failures. Offers do not show busy agents."""
+        """Start or stop watching the cell state, which the pool needs only after failures.
+
+        The pool then looks for other agents that fit a worker, and offers do not show busy agents.
+        """
         if self._watching == self._pool.wants_suitable:
             return
         self._watching = not self._watching
@@ -184,7 +187,7 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
             self._on_suitable(None)
 
     def _stderr_tail(self, task_id: str) -> str:
-        """Fetch the end of a failed member's stderr, which usually names the cause."""
+        """Fetch the end of a failed worker's stderr, which usually names the cause."""
         if not task_id:
             return ""
         try:

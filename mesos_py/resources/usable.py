@@ -1,4 +1,4 @@
-"""Run tasks of an unreserved size on reserved and unreserved resources alike."""
+"""Satisfy a request that names no reservations from both reserved and unreserved resources."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ def for_role(resources: Resources, role: str, *, refines: bool = False) -> Resou
 
 
 def usable(available: Resources) -> Resources:
-    """Return what `take_any` can take, as unreserved resources."""
+    """Return `available` as unreserved resources, leaving out persistent volumes."""
     if not available.has_reserved:
         return available
     return available.only(lambda key: not is_volume(key)).plain
 
 
 def take_any(available: Resources, wanted: Resources) -> Resources | None:
-    """Return the exact resources for a task of an unreserved size, or None if it does not fit.
+    """Choose resources from `available` that add up to `wanted`, or return None if too few exist.
 
-    The most refined reservations are used first and unreserved resources last. Persistent volumes
-    are never taken.
+    `wanted` names no reservations. The most refined reservations are used first, and unreserved
+    resources last. Persistent volumes are never taken.
     """
     if not available.has_reserved:
         return wanted if available.contains(wanted) else None

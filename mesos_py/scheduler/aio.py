@@ -251,8 +251,8 @@ class SchedulerClient(SchedulerCalls):
     def _delivering(self, item: Item) -> None:
         """Update the standby status and pending reconciliation just before `item` is delivered.
 
-        Undelivered events do not count, so a caller that stops what it believes is a standby cannot
-        tear down the framework.
+        The status changes on delivery, not on receipt. Otherwise a caller could stop what it
+        believes is a standby, and tear down the framework.
         """
         if isinstance(item, Disconnected):
             return

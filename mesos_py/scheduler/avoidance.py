@@ -1,7 +1,7 @@
 """The agents that a retry should stay away from.
 
-A broken agent fails its tasks quickly, so it is free while the others are busy. A retry that took
-the first free slot would return there until it had no attempts left.
+A broken agent fails its tasks quickly, so it is free while other agents are busy. A retry that took
+the first free slot would keep landing on the broken agent until no attempts were left.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ if TYPE_CHECKING:
     from mesos_py.cell.view import CellView
     from mesos_py.resources import Resources
 
-# How long a retry waits for a better agent, which other work may hold forever. The wait doubles
-# each time that it runs out.
+# How long a retry waits for an agent with fewer failures. The wait is limited because other work
+# may occupy that agent forever. The limit doubles each time that it is reached.
 FIRST_WAIT_S: Final = 300.0
 MAX_WAIT_S: Final = 3600.0
-# How long a retry waits if no better agent is known. An idle agent is offered within this time.
+# How long a retry waits if no alternative agent is known. The master would offer an idle agent
+# within this time.
 UNKNOWN_WAIT_S: Final = 3.0
 # How often a scheduler should call `Avoidance.avoided` for its waiting retries.
 REVIEW_S: Final = 1.0
@@ -35,16 +36,20 @@ _MAX_LISTED: Final = 3
 class _History:
     failures: Counter[str] = field(default_factory=Counter)
     since_s: float = 0.0
-    # Whether the current wait has run out, and how many earlier ones did.
+    # Whether the retry's current wait for another agent has timed out, and how many earlier waits
+    # timed out.
     expired: bool = False
     doublings: int = 0
 
 
 class Avoidance:
-    """Where the tasks of one job have failed. `task` is any key that all its attempts share.
+    """A record of the agents on which the tasks of one job have failed.
+
+    The `task` argument of each method is any key that all attempts of a task share.
 
     For a task that has failed, an agent scores one point per failure of that task there, and one
-    more if it is a suspect. The retry uses only the suitable agents with the lowest score.
+    more if the agent is in `suspects`. The retry uses only the suitable agents with the lowest
+    score.
 
     Attributes:
         suspects: The agents on which a task of the job has failed and none has succeeded since.
@@ -59,7 +64,10 @@ class Avoidance:
         return task in self._tasks
 
     def failed(self, task: Hashable, agent_id: str, ready_s: float) -> None:
-        """Record a failure. The wait starts at `ready_s`, when the retry may be launched."""
+        """Record a task's failure on an agent.
+
+        The wait for another agent starts at `ready_s`, the earliest launch time of the retry.
+        """
         history = self._tasks.setdefault(task, _History())
         history.failures[agent_id] += 1
         history.doublings += history.expired
@@ -111,7 +119,10 @@ class Avoidance:
 
 
 def agent_sizes(view: CellView) -> dict[str, Resources]:
-    """Return what a single-role framework could use on each agent in service if it were idle."""
+    """Return the resources that a single-role framework could use on each agent if it were idle.
+
+    Agents that are out of service are omitted.
+    """
     sizes: dict[tuple[Resources, str], Resources] = {}
     found = {}
     for agent in view:
@@ -123,7 +134,7 @@ def agent_sizes(view: CellView) -> dict[str, Resources]:
 
 
 def describe_avoided(hostnames: Iterable[str]) -> str:
-    """Return the reason for a retry's wait."""
+    """Return a message that names the hosts that retries avoid."""
     names = sorted(set(hostnames))
     more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     return f"retries avoid {', '.join(names[:_MAX_LISTED])}{more}, where earlier attempts failed"

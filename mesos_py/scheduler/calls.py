@@ -110,10 +110,10 @@ class SchedulerCalls:
     def guaranteed_share(self) -> Resources:
         """Return the framework's guaranteed resources, as last reported by the master.
 
-        The framework can get this much on demand, and fair-share revocation spares it. The amount
-        shrinks when other frameworks arrive, and a higher precedence can preempt tasks within it,
-        unless an operator's guarantee covers the role. The result is empty before the first
-        subscription or if nothing is guaranteed.
+        The framework can get this much on demand, and fair-share preemption does not take it away.
+        The amount shrinks when other frameworks arrive, and a higher precedence can preempt tasks
+        within it, unless an operator's guarantee covers the role. The result is empty before the
+        first subscription or if nothing is guaranteed.
         """
         return self._shared.session.guaranteed_share
 

@@ -62,11 +62,12 @@ class Scheduler:
         """Handle resubscription, with the same or a new master, after `disconnected`.
 
         All earlier offers are invalid. The driver has already resent suppressed roles, filters,
-        needs and pending kills. Call `driver.reconcile_tasks(tasks, until_answered=True)` to catch
-        up on task states, which a new master may take a while to learn.
+        resource requests and pending kills. Call `driver.reconcile_tasks(tasks,
+        until_answered=True)` to catch up on task states, which a new master may take a while to
+        learn.
 
-        With standby instances, another one may have been active in the meantime even if `standby`
-        was never called, so reload persistent state.
+        With standby instances, another instance may have been active in the meantime even if
+        `standby` was never called, so reload persistent state.
         """
 
     def disconnected(self, driver: SchedulerDriver) -> None:
@@ -336,8 +337,9 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
     def call_later(self, delay_s: float, function: Callable[..., object], *args: object) -> None:
         """Call `function(*args)` on the callback thread after a delay, such as `Retry.delay_s`.
 
-        It is treated like a callback: it needs no lock, an exception stops the driver, and it is
-        not called once the driver has stopped. Raises InvalidValue for an invalid argument.
+        The function is treated like a callback: it needs no lock, an exception stops the driver,
+        and it is not called once the driver has stopped. Raises InvalidValue for an invalid
+        argument.
         """
         if not callable(function):
             raise InvalidValue("function", function, "must be callable")

@@ -13,7 +13,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import ContainerInfo, Environment, TaskInfo
 
 PEERS_FILE: Final = "mesos-py-peers"
-# Every member carries a copy of the peer list, and one commit of at most 32 MiB carries them all.
+# Limit the peer list, because every member's task has a copy and all tasks must fit in one 32 MiB
+# transaction.
 MAX_INLINE_PEERS: Final = 256
 MAX_TOTAL_PEER_BYTES: Final = 16 * 1024 * 1024
 
@@ -21,7 +22,7 @@ _NOT_DEVICES: Final = frozenset({"cpus", "mem", "disk"})
 
 
 class Member(NamedTuple):
-    """The agent of one member. `host` is the agent's host name, at which peers reach the member."""
+    """The agent of one gang member. Other members connect to `host`, the agent's host name."""
 
     agent_id: str
     host: str
@@ -42,7 +43,7 @@ class GangLayout:
         """Describe a placement.
 
         Args:
-            members: The members in rank order. Those on one agent should be consecutive.
+            members: The members in rank order. Members on one agent should be consecutive.
             each: The unreserved size of one member.
             leader_port: A port among the resources of rank 0.
             attempt: The number of earlier attempts of the gang.
@@ -70,7 +71,7 @@ class GangLayout:
         self._peers_file = lines if fits and not self._peers else b""
 
     def environment(self, rank: int) -> dict[str, str]:
-        """Return the variables of one member."""
+        """Return the environment variables of the gang member with this rank."""
         member = self._members[rank]
         variables = {
             "MESOS_PY_INSTANCE": rank,
@@ -89,7 +90,8 @@ class GangLayout:
 
     def _torch_variables(self, rank: int) -> dict[str, object]:
         agent_id = self._members[rank].agent_id
-        # Programs use LOCAL_RANK as a device index, and each member's devices start at 0.
+        # Treat a member with devices as if it were alone on its host. Programs use LOCAL_RANK as a
+        # device index, and each member's devices are numbered from 0.
         alone = not _NOT_DEVICES.issuperset(self._each.scalars)
         return {
             "MASTER_ADDR": self._members[0].host,
@@ -104,17 +106,20 @@ class GangLayout:
         }
 
     def apply(self, rank: int, task: TaskInfo) -> None:
-        """Add a member's variables and peers file to its task. The task's own variables win."""
+        """Add a member's environment variables and peers file to its task.
+
+        Variables that the task already sets take precedence.
+        """
         add_variables(task, self.environment(rank))
         if self._peers_file:
             if not task.HasField("container"):
                 task.container.type = ContainerInfo.MESOS
-            # A secret is the only kind of file that travels inside a task.
+            # Use a secret volume, which is the only way to embed a file in a TaskInfo.
             task.container.volumes.append(secret_volume(PEERS_FILE, self._peers_file))
 
 
 def add_variables(task: TaskInfo, variables: Mapping[str, str]) -> None:
-    """Add the variables that the task's command does not set already."""
+    """Add the environment variables that the task's command does not set already."""
     existing = task.command.environment.variables
     given = {each.name for each in existing}
     existing.extend(

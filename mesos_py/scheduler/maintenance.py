@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 
 from mesos_py.v1.types_pb2 import Offer, Unavailability
 
-# How long to refuse an offer because of maintenance. An operator may cancel the maintenance.
+# How long to refuse offers from an agent that is due for maintenance. The time is short because an
+# operator may cancel the maintenance.
 MAINTENANCE_REFUSE_S: Final = 30.0
 
 
@@ -22,9 +23,9 @@ class Maintenance(NamedTuple):
         return self.start_s < math.inf and now_s < self.end_s
 
     def excludes(self, now_s: float, limit_s: float | None) -> bool:
-        """Return whether the time limit of a task that starts now reaches into the period.
+        """Return whether a task that starts now could overlap the maintenance within its limit.
 
-        A task without a limit is never excluded, because it may end in time.
+        A task without a time limit is never excluded, because it may end before the maintenance.
         """
         return limit_s is not None and now_s < self.end_s and self.start_s < now_s + limit_s
 

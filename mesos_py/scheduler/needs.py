@@ -25,31 +25,31 @@ class Need:
 
     Attributes:
         name: Description of what the resources are for.
-        resources: Size of one unit, which must fit on a single agent.
-        count: Number of units.
+        resources: Size of one task, which must fit on a single agent.
+        count: Number of tasks.
         role: One of the framework's roles. Defaults to its first role.
         agent_id: Required agent, or empty for any agent.
         mandatory: Whether the framework cannot run with less. It gets no offers until all of its
             mandatory needs can be met.
-        hosts: Host names on which the units can run, or empty for all.
+        hosts: Host names on which the tasks can run, or empty for all.
         attributes: Attributes that an agent must have, by name.
-        avoid: Host names and agent ids on which the units cannot run.
-        gang: Whether the units that are not running yet can only start together. Nothing is
+        avoid: Host names and agent ids on which the tasks cannot run.
+        gang: Whether the tasks that are not running yet can only start together. Nothing is
             revoked for a part of a gang.
-        per_agent: The most units of a gang on one agent, or 0 for no limit.
+        per_agent: Maximum number of gang members on one agent, or 0 for no limit.
         max_task_s: The time limit of each task. It lets the tasks backfill resources that the
             master has booked for later, through offers with a `max_task_duration` or through
-            claims with a `max_completion_time`.
+            transactions with a `max_completion_time`.
         priority: The rank among the user's own work in the role, highest first. Give the tasks the
             same priority with `UnitLabels`.
-        service: Whether the units are instances of a service, which come before the user's batch
+        service: Whether the tasks are instances of a service, which come before the user's batch
             work of equal priority.
         preemptible: Whether the tasks will have a low `revocation_cost`. Such work shares with the
             user's other frameworks instead of being served by age.
-        surge: Whether the units replace instances of a service that still run. Of the user's batch
-            work of equal priority, they preempt only what is cheap.
+        surge: Whether the tasks replace instances of a service that still run. Of the user's batch
+            work of equal priority, they preempt only new or preemptible tasks.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
-        same_is_preferred: Whether the gang would rather start on any agents than wait for that.
+        same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
     """
 
     name: str
@@ -73,7 +73,7 @@ class Need:
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
-    """Restore a need, also one that an earlier release pickled with fewer fields."""
+    """Unpickle a `Need`, even if an earlier release pickled it with fewer fields."""
     Need.__init__(need, *state)
 
 

@@ -16,7 +16,7 @@ _ROUNDING_S: Final = 1e-6
 
 
 def allows_duration(offer: Offer, limit_s: float | None) -> bool:
-    """Return whether a task with this time limit, or with none, may use an offer."""
+    """Return whether an offer allows a task with this time limit. None means no limit."""
     if not offer.HasField("max_task_duration"):
         return True
     allowed_s = offer.max_task_duration.nanoseconds / 1e9

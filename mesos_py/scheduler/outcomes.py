@@ -41,7 +41,7 @@ NO_FAULT: Final = frozenset(
         TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED,
     }
 )
-# Reasons that a launch gets if its agent left before the task reached it.
+# The status reasons for a task whose agent left the cluster before receiving the launch.
 _AGENT_LEFT: Final = frozenset(
     {TaskStatus.REASON_AGENT_DISCONNECTED, TaskStatus.REASON_AGENT_REMOVED}
 )

@@ -1,7 +1,7 @@
 """Rank agents and attribute values, so that all bundled schedulers pack in the same way.
 
 Two agents have 4 GPUs each, and one of them runs a task with 1 GPU. A second such task goes to the
-same agent, so that the other agent stays whole for a task with 4 GPUs.
+same agent, so that the other agent stays free for a task with 4 GPUs.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 def best_fit(free: Resources) -> tuple[int, int]:
-    """Return a key that sorts first the agent with the fewest free GPUs, and then CPUs."""
+    """Return a sort key that orders agents by fewest free GPUs, and then by fewest free CPUs."""
     scalars = free.plain.scalars
     return scalars.get("gpus", 0), scalars.get("cpus", 0)
 
@@ -28,9 +28,9 @@ def gang_order(
     slots: Callable[[T], int],
     fit: Callable[[T], tuple[int, int]],
 ) -> list[T]:
-    """Sort agents so that filling them in order puts a gang on as few as possible.
+    """Sort agents so that filling them in order puts a gang on as few agents as possible.
 
-    Agents with room for 8, 4 and 2 members take a gang of 10 in the order 8, 2, 4.
+    For a gang of 10, agents with room for 8, 4 and 2 members are sorted as 8, 2, 4.
 
     Args:
         agents: The candidates.
@@ -58,7 +58,7 @@ def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -
     The group with the least spare room comes first, which keeps large groups for large gangs.
 
     Args:
-        agents: Each agent with its value, or None if it has none, and the members that fit on it.
+        agents: Tuples of an agent, its attribute value or None, and how many members fit on it.
         members: The size of the gang.
     """
     groups: dict[str, list[T]] = {}
@@ -72,7 +72,7 @@ def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -
 
 
 def most_in_one_group(agents: Iterable[tuple[object, str | None, int]]) -> int:
-    """Return the most members that fit on agents that share one attribute value."""
+    """Return the size of the largest gang that fits on agents that share one attribute value."""
     room: dict[str, int] = {}
     for _, value, slots in agents:
         if value is not None:

@@ -1,4 +1,4 @@
-"""The I/O-free schedule behind `reconcile_tasks(until_answered=True)`."""
+"""The I/O-free retry schedule behind `reconcile_tasks(until_answered=True)`."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 
 from mesos_py.scheduler.retry import backoff_s
 
-# Even the first request waits. Agents resend unacknowledged updates after a subscription, and those
-# have the task's reason, message and data, which the master's answer lacks.
+# Delay even the first request, so that agents can first resend their unacknowledged updates. Those
+# updates have the task's reason, message and data, which the master's reconciliation answer lacks.
 FIRST_PAUSE_S: Final = 1.0
 MAX_PAUSE_S: Final = 10.0
 
 
 class Reconciliation:
-    """The tasks to ask about until each has a status update."""
+    """The tasks to reconcile repeatedly, until each task has had a status update."""
 
     def __init__(self) -> None:
         # Task id -> agent id, which may be empty.
@@ -44,7 +44,7 @@ class Reconciliation:
         self._agents.clear()
 
     def take_due(self, now_s: float) -> list[tuple[str, str]]:
-        """Return the tasks to ask about now, and schedule the next request."""
+        """Return the tasks to reconcile now, and schedule the next request."""
         if not self._agents or now_s < self._next_s:
             return []
         self._requests += 1

@@ -42,13 +42,13 @@ class RetryPolicy:
     """The rules for repeating a task that should run to completion.
 
     A preempted task, or a launch that never reached its agent, is repeated at once and does not
-    count as a failure. So is a task ended by maintenance, unless `retries` is 0. A task that
-    finished, was invalid or was killed on request is not repeated.
+    count as a failure. The same applies to a task ended by maintenance, unless `retries` is 0. A
+    task that finished, was invalid or was killed on request is not repeated.
 
     Attributes:
         retries: How many failures are retried.
         first_delay_s: The delay after the first failure. It doubles with each further one.
-        max_delay_s: The limit of that doubling.
+        max_delay_s: The maximum delay.
         restartable: Also repeat, without counting a failure, a task whose agent was lost or
             drained. On a partitioned agent, the earlier attempt may still be running.
     """
@@ -106,7 +106,7 @@ class Backoff:
         self.until_s = 0.0
 
     def failed(self, now_s: float) -> None:
-        """Record a failure, resetting the count first if the last delay ended `cap_s` ago."""
+        """Record a failure. The backoff starts over if the last delay ended over `cap_s` ago."""
         if now_s > self.until_s + self._cap_s:
             self.failures = 0
         self.until_s = now_s + backoff_s(self.failures, self._first_s, self._cap_s)

@@ -1,6 +1,6 @@
 """The I/O-free protocol state of a scheduler.
 
-The shell opens a stream and writes `opening()`. It passes incoming events to `receive`, writes the
+The caller opens a stream and writes `opening()`. It passes incoming events to `receive`, writes the
 batches from `take_calls`, delivers `take_items` in order, and calls `lost` when the stream ends.
 One session spans all reconnects:
 
@@ -9,7 +9,7 @@ One session spans all reconnects:
 - A launch that may have been lost is reconciled until an update for the task arrives.
 - Kills are resent until the task is known to have ended.
 - Acknowledgements and reconciliations are queued while disconnected. Reconciliations that may have
-  been lost are resent (see `unconfirmed_calls`), and on request also unanswered ones.
+  been lost are resent (see `unconfirmed_calls`), as are unanswered ones with `until_answered`.
 - Needs, suppressed roles and filters are resent on each subscription (see `preferences`).
 - The cell is watched again on each subscription, and commits without a final result are resent.
 - A duplicate of an acknowledged update is acknowledged again but not delivered.
@@ -471,7 +471,7 @@ class SchedulerSession:
     # ---- Calls about tasks --------------------------------------------------
 
     def _launching(self, tasks: Sequence[TaskInfo]) -> None:
-        """Forget what is pending for earlier tasks with the same ids."""
+        """Discard pending calls for earlier tasks whose ids these new tasks reuse."""
         self._tasks.launching(tasks)
         for task in tasks if self._reconciliation else ():
             self._reconciliation.discard(task.task_id.value)
@@ -485,8 +485,9 @@ class SchedulerSession:
     def delivered(self, status: TaskStatus) -> None:
         """Stop reconciling a task once the framework has its terminal update.
 
-        The framework may have asked while the update was queued. The master forgets the task after
-        the acknowledgement, and would then report it as lost.
+        The framework may have requested reconciliation while the update was still queued. The
+        master forgets a task once its terminal update is acknowledged, and would then answer that
+        the task is lost.
         """
         if status.state in TERMINAL:
             self._reconciliation.discard(status.task_id.value)
@@ -524,7 +525,7 @@ class SchedulerSession:
 
     @property
     def reconciling(self) -> bool:
-        """Whether the shell should keep calling `repeat_reconciliation`."""
+        """Whether the caller should keep calling `repeat_reconciliation`."""
         return bool(self._reconciliation) and not self.closed
 
     def repeat_reconciliation(self) -> None:

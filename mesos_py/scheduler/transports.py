@@ -96,7 +96,7 @@ class RpcLine(Line):
 
 
 class RpcDial:
-    """A `Dial` for gRPC that also connects to the next leader ahead of time."""
+    """A `Dial` for gRPC that also connects in advance to the masters that may lead next."""
 
     def __init__(self, detector: Detector, identity: Identity) -> None:
         self._identity = identity

@@ -232,7 +232,8 @@ def complete_framework(
         raise InvalidValue("framework.role", info.role, "set either role or roles")
     if info.roles and not _has_capability(info, Capability.MULTI_ROLE):
         info.capabilities.add(type=Capability.MULTI_ROLE)
-    # A MULTI_ROLE framework without roles asks for no offers.
+    # Do not give a MULTI_ROLE framework a default role. Having no roles means that it wants no
+    # offers.
     if role and not info.HasField("role") and not _has_capability(info, Capability.MULTI_ROLE):
         info.role = role
     return info

@@ -24,7 +24,8 @@ class PeerCertificate(NamedTuple):
 
     # The principal. A certificate without a common name supplies its URI or DNS name.
     common_name: str
-    # For a joined agent, the membership number, which stays the same across renewals.
+    # The certificate's serial number. For an agent that joined with a token, this is its membership
+    # number instead, which stays the same across renewals; see `joining.members`.
     serial: int
     expires_s: float
     path: tuple[PathEntry, ...] = ()
@@ -42,7 +43,7 @@ class Authenticator:
     keys: Mapping[str, str] = field(default_factory=dict, repr=False)
     # The issuer and serial number of each revoked certificate.
     revocations: frozenset[tuple[str, int]] = frozenset()
-    # The `PathEntry.key` of each trusted authority.
+    # A digest of the subject and public key (`PathEntry.key`) of each trusted CA.
     authorities: frozenset[bytes] = frozenset()
 
     def login(
@@ -133,7 +134,7 @@ class Authenticator:
         elif scheme.lower() == "bearer":
             value = value.strip()
         elif scheme.lower().startswith("token=") and not value:
-            # The DC/OS form, which Marathon clients send.
+            # DC/OS-style "token=VALUE" authorization, which Marathon clients send.
             value = scheme.partition("=")[2]
         else:
             raise Unauthenticated(_INVALID)

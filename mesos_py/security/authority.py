@@ -72,7 +72,7 @@ class Authority:
         if not (self.ca.path / CERT_FILE).is_file():
             reason = "was not created by `mesos-py security init`"
             raise InvalidValue("directory", str(directory), reason)
-        # Refuse a newer version before anything changes.
+        # Read the state now, to reject a directory in a newer format before changing anything.
         self.ca.state()
 
     @classmethod
@@ -83,10 +83,10 @@ class Authority:
         lifetime: datetime.timedelta = LIFETIME,
         master: str | None = None,
     ) -> Authority:
-        """Create an authority, a default-deny policy, and the master and admin identities.
+        """Create a CA, a default-deny policy, and the master and admin identities.
 
-        `master` is where agents and clients find the masters, by default on `hosts`. Raises
-        AlreadyExists unless `directory` is missing or empty.
+        `master` is the address at which agents and clients find the masters. By default, it is
+        built from `hosts`. Raises AlreadyExists unless `directory` is missing or empty.
         """
         hosts = checked_hosts(hosts)
         check_wildcards(hosts)
@@ -126,7 +126,7 @@ class Authority:
     # --- Issuing ---------------------------------------------------------------------------------
 
     def check_lifetime(self, lifetime: datetime.timedelta) -> None:
-        """Raise InvalidValue if a new certificate would outlast the authority."""
+        """Raise InvalidValue if a new certificate would expire after the CA."""
         left = self.ca.signer().certificate.not_valid_after_utc - now()
         if lifetime > left:
             reason = f"exceeds the {left.days} days until the authority expires"
@@ -189,20 +189,20 @@ class Authority:
 
     @property
     def master(self) -> str:
-        """The location of the masters, or "" if it is unknown."""
+        """The address of the masters, or "" if it is unknown."""
         return self.ca.state().master or configs.master_at(self.hosts_of(MASTER))
 
     def set_master(self, master: str) -> None:
-        """Change the location of the masters for the identities that are issued from now on."""
+        """Set the default master address for identities that are issued from now on."""
         with self.ca.locked():
             self.ca.save(self.ca.state()._replace(master=checked_master(master)))
 
     def defaults_of(self, name: str) -> Defaults:
-        """Return the master, role and user of an identity."""
+        """Return the default master, role and user of an identity."""
         return Defaults.from_directory(self.directory / checked_name(name))
 
     def set_defaults(self, name: str, defaults: Defaults) -> None:
-        """Replace the master, role and user of an identity."""
+        """Replace the default master, role and user of an identity."""
         write_durably(self.directory / checked_name(name) / DEFAULTS_FILE, defaults.encode())
 
     # --- Rights ----------------------------------------------------------------------------------
@@ -281,7 +281,8 @@ class Authority:
                 raise NotFound("principal", name, f"has no {what}")
             ids, state = {each.id for each in found}, self.ca.state()
             self.ca.save(state._replace(revoked=tuple(sorted({*state.revoked, name}))))
-            # The CRL number also increases for tokens, so that an older policy can be recognized.
+            # Increase the CRL number even if only tokens are revoked, so that earlier copies of the
+            # policy are recognized as outdated.
             self.ca.revoke(each for each in self.ca.issued() if f"{each.serial_number:x}" in ids)
             self._write_tokens([row for row in self._read_tokens() if _token_id(row) not in ids])
         return found
@@ -313,7 +314,7 @@ class Authority:
                 path.unlink()
 
     def _remove_invalid_certificate(self, directory: Path) -> None:
-        """Remove a revoked or expired certificate, with which a new token would be rejected."""
+        """Remove a revoked or expired certificate, which would get even a valid token rejected."""
         found = read_certificate(directory / CERT_FILE)
         if found is not None and (
             found.not_valid_after_utc < now() or entry_of(found) in self.ca.revocations().entries

@@ -14,7 +14,7 @@ from mesos_py.security.authorization.authorizer import Authorizer
 
 
 class PathEntry(NamedTuple):
-    """A client's certificate, or that of an authority above it."""
+    """One certificate in a client's certification path: the client's own or a CA's."""
 
     issuer: str
     serial: int
@@ -35,14 +35,14 @@ class Login(NamedTuple):
     expires_s: float = float("inf")
     # The certification path, starting with the client certificate.
     path: tuple[PathEntry, ...] = ()
-    # The number of the submission to which a job token is confined.
+    # For a job token, the number of the only submitted job that the caller may access.
     scope: int | None = None
 
 
 ANONYMOUS: Final = Login()
-# The login method of the job scheduler, which acts for a job's owner without credentials.
+# The authentication method of the job scheduler, which acts for a job's owner without credentials.
 JOB_LOGIN: Final = "job"
-# The login method of a task that presents the token of its submission.
+# The authentication method of a task that presents its job's token.
 JOB_TOKEN_LOGIN: Final = "job-token"
 
 
@@ -96,9 +96,10 @@ class Caller:
             raise self.denied(action, target, rule, name_target=name_target)
 
     def hold(self, action: Action, target: str | EllipsisType | None = None) -> None:
-        """Note an allowed action for `recheck`. The target `...` stands for every object.
+        """Record a permission that the request relies on, so that `recheck` can verify it later.
 
-        Use it only on the caller of a single request. It may be called from any thread.
+        The target `...` stands for every object. Use this only on a `Caller` that belongs to a
+        single request. Thread-safe.
         """
         if self is not UNRESTRICTED:
             self._held.add((action, target))
@@ -114,7 +115,10 @@ class Caller:
     def denied(
         self, action: str, target: str | None, rule: str, *, name_target: bool = True
     ) -> Forbidden:
-        """Audit a denial and return the error to raise. The audit log always has the target."""
+        """Write a denial to the audit log, and return the error to raise.
+
+        `name_target=False` hides the target from the error, but not from the audit log.
+        """
         self._audit("denied", action, {"object": target, "rule": rule})
         on = f" on {shown(target)}" if target is not None and name_target else ""
         return Forbidden(

@@ -1,6 +1,6 @@
-"""The master, role and user that a client uses when it is given none.
+"""The default master, role and user of a client.
 
-They come from `defaults.json` in its identity directory. They are a convenience and grant nothing.
+The values come from `defaults.json` in the client's identity directory. They grant no permissions.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ LOCAL_MASTER: Final = master_address.DEFAULT_MASTER
 
 
 class Defaults(NamedTuple):
-    """An identity's defaults. An empty string means that it has none."""
+    """An identity's default master, role and user. An empty string means no default."""
 
     master: str = ""
     role: str = ""
@@ -35,7 +35,7 @@ class Defaults(NamedTuple):
 
     @classmethod
     def from_directory(cls, directory: Path) -> Defaults:
-        """Read the file of an identity directory, if it has one. Raises InvalidValue."""
+        """Read `defaults.json` from an identity directory, if it exists. Raises InvalidValue."""
         path = directory.expanduser() / DEFAULTS_FILE
         if not os.path.lexists(path):
             return cls()
@@ -43,7 +43,7 @@ class Defaults(NamedTuple):
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str] | None = None) -> Defaults:
-        """Read the file of the identity in MESOS_PY_IDENTITY. Raises InvalidValue."""
+        """Read the defaults of the identity in MESOS_PY_IDENTITY. Raises InvalidValue."""
         directory = (os.environ if environ is None else environ).get(IDENTITY_VARIABLE)
         return cls.from_directory(Path(directory)) if directory else cls()
 
@@ -52,12 +52,12 @@ class Defaults(NamedTuple):
         return {key: value for key, value in self._asdict().items() if value}
 
     def encode(self) -> bytes:
-        """Return the content of the file."""
+        """Return the content of `defaults.json`."""
         return (json.dumps({FORMAT_KEY: FORMAT, **self.as_dict()}, indent=2) + "\n").encode()
 
 
 def parse_defaults(text: str, source: str) -> Defaults:
-    """Parse the content of the file. Raises InvalidValue naming `source` and the key."""
+    """Parse the content of `defaults.json`. Raises InvalidValue naming `source` and the key."""
     content = textfiles.parse_strict_json("identity", text, source=source)
     pop_format(source, content, FORMAT)
     checks = {"master": check_master, "role": check_role, "user": check_user}
@@ -70,7 +70,10 @@ def parse_defaults(text: str, source: str) -> Defaults:
 
 
 def check_master(field: str, text: str) -> str:
-    """Return a master location that may be handed to every client. Raises InvalidValue."""
+    """Validate a master address for clients, which must hold no credentials.
+
+    Raises InvalidValue.
+    """
     is_zookeeper = text.strip().startswith("zk") and "://" in text
     if "@" in text:
         secret = "the ZooKeeper password, which is for masters" if is_zookeeper else "credentials"
@@ -83,7 +86,7 @@ def check_master(field: str, text: str) -> str:
 
 
 def check_user(field: str, user: str) -> str:
-    """Return a Unix user name. Raises InvalidValue."""
+    """Validate and return a Unix user name. Raises InvalidValue."""
     if not user or not user.isprintable() or " " in user:
         raise InvalidValue(field, user, "is not a valid user name")
     return user
@@ -92,7 +95,7 @@ def check_user(field: str, user: str) -> str:
 def default_master(defaults: Defaults | None = None, fallback: str = LOCAL_MASTER) -> str:
     """Return MESOS_PY_MASTER, or else the identity's master, or else `fallback`.
 
-    Without `defaults`, the identity is that of the environment. Raises InvalidValue.
+    Without `defaults`, the identity in MESOS_PY_IDENTITY is used. Raises InvalidValue.
     """
     if given := os.environ.get(MASTER_VARIABLE):
         return textfiles.expand_file_uri(MASTER_VARIABLE, given)
@@ -100,10 +103,10 @@ def default_master(defaults: Defaults | None = None, fallback: str = LOCAL_MASTE
 
 
 def default_role() -> str:
-    """Return the role of the environment's identity, or else "*". Raises InvalidValue."""
+    """Return the default role of MESOS_PY_IDENTITY, or else "*". Raises InvalidValue."""
     return Defaults.from_environment().role or "*"
 
 
 def default_user() -> str:
-    """Return the user of the environment's identity, or else the current user."""
+    """Return the default user of MESOS_PY_IDENTITY, or else the current user."""
     return Defaults.from_environment().user or getpass.getuser()

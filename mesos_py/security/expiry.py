@@ -17,14 +17,17 @@ _X509_V_ERR_CERT_HAS_EXPIRED: Final = 10
 
 
 class Expiry(NamedTuple):
-    """When a chain expires. `authority` is the subject of a CA that expires first, or ""."""
+    """The time at which a certificate chain expires.
+
+    `authority` is the subject of the CA that expires first, or "" if the leaf expires first.
+    """
 
     expires_s: float
     authority: str = ""
 
 
 def own_expiry(tls: Tls) -> Expiry:
-    """Return the expiry of an identity, which may consist of trusted CAs alone."""
+    """Return when an identity's certificates expire. An identity may have only CA certificates."""
     return Expiry(
         tls.expires_s, _authority([*tls.chain[1:], *tls.trust.authorities], tls.expires_s)
     )

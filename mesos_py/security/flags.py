@@ -116,7 +116,7 @@ class SecurityFlags:
     )
 
     def browser_hosts(self) -> frozenset[str]:
-        """Return the DNS names by which browsers may reach this server without a login."""
+        """Return the DNS names by which browsers may reach this server without authentication."""
         own = socket.gethostname(), getattr(self, "hostname", None) or ""
         names = (*own, *self.http_allowed_hosts)
         return frozenset(name.lower().removesuffix(".") for name in names)

@@ -21,7 +21,7 @@ Identify: TypeAlias = Callable[[Context], object]
 async def require_caller(
     guard: Guard, realm: Realm, context: Context, *, for_jobs: bool = False
 ) -> Caller:
-    """Identify the peer of a call, or fail the call with the error of `Guard.caller`."""
+    """Authenticate the peer of a gRPC call, or abort the call with the error of `Guard.caller`."""
     try:
         return guard.grpc_caller(realm, context, for_jobs=for_jobs)
     except MesosPyError as error:
@@ -29,10 +29,11 @@ async def require_caller(
 
 
 class LoginFirst(grpc.aio.ServerInterceptor):
-    """An interceptor that checks the login of a unary call before its request is read.
+    """An interceptor that authenticates a unary call before its request is read.
 
-    grpcio buffers and decompresses a unary request before it runs the handler, but leaves a
-    streamed one to flow control. The two look the same on the wire.
+    grpcio buffers and decompresses a unary request before it runs the handler, but reads a streamed
+    request only on demand. Both kinds look the same on the wire, so this interceptor handles unary
+    requests as streams.
     """
 
     def __init__(self, identify: Identify, by_method: Mapping[str, Identify] | None = None) -> None:
@@ -78,9 +79,10 @@ class LoginFirst(grpc.aio.ServerInterceptor):
 
 @contextlib.contextmanager
 def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
-    """Raise Refused in the block if the caller loses its login or a permission that it holds.
+    """Raise Refused in the block if the caller's credentials or permissions are revoked.
 
-    Cancelling a handler is not enough: grpcio then sends no status, and the peer keeps waiting.
+    Only permissions that were passed to `Caller.hold` count. Cancelling a handler is not enough:
+    grpcio then sends no status, and the peer keeps waiting.
     """
     task = asyncio.current_task()
     assert task is not None
@@ -104,7 +106,7 @@ def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
 
 @contextlib.asynccontextmanager
 async def until_revoked(guard: Guard, caller: Caller, context: Context) -> AsyncIterator[None]:
-    """Fail the call if the caller loses its login, or a permission that it holds, in the block."""
+    """Abort the gRPC call if the caller loses its credentials or permissions during the block."""
     try:
         with interrupted_if_revoked(guard, caller):
             yield

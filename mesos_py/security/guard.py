@@ -105,13 +105,14 @@ class Guard:
         self.tls = ServerTls.from_flags(flags)
         self.files = PolicyFiles(flags, self.tls)
         self._secrets = _load_credentials(credentials_flag, credentials)
-        # Certificates come first, because they verify the revocation lists.
+        # Reload the CA certificates first, because they are needed to verify the revocation lists.
         sources = (self.tls and self.tls.source, self._secrets, *self.files.sources)
         self._sources: list[Reloadable[Any]] = [each for each in sources if each]
         self._require_login_method(flags, credentials_flag)
         self._audit = AuditLog(flags.audit_log) if flags.audit_log is not None else None
         self.policy = Policy(audit=self._audit.write if self._audit is not None else None)
-        # The cluster's policy, which replaces the ACL and token files, and its version.
+        # The cluster-wide security policy and its version. If set, it overrides the local ACL and
+        # token files.
         self._applied: Rules | None = None
         self.policy_version = 0
         # Why a policy or an edit of the policy files is not in effect.
@@ -127,7 +128,7 @@ class Guard:
         self.failed_logins = 0
         # Why the last attempt to renew this server's certificate failed.
         self.renewal_error = ""
-        # On a master, returns the login of a job token or raises MesosPyError.
+        # Set on masters: a function that authenticates a job token, or raises MesosPyError.
         self.job_login: Callable[[str], Login] | None = None
 
     # --- Life cycle ------------------------------------------------------------------------------
@@ -158,7 +159,7 @@ class Guard:
                 listener()
 
     def enforce(self, rules: Rules | None, version: int) -> None:
-        """Enforce a version of the cluster's policy, or with None, the files again."""
+        """Enforce a version of the cluster's policy, or the local files if `rules` is None."""
         self._applied, self.policy_version = rules, version
         self._take_effect([f"policy version {version}"])
 
@@ -198,7 +199,7 @@ class Guard:
         )
 
     def why_invalid_under(self, rules: Rules, caller: Caller) -> str | None:
-        """Return why a login would no longer hold under another policy, or None."""
+        """Return why the caller's credentials would be invalid under `rules`, or None if valid."""
         authenticator = self._make_authenticator(self.files.rules(rules))
         return authenticator.why_invalid(caller.login, time.time())
 
@@ -212,7 +213,7 @@ class Guard:
         return next((each.error for each in self._sources if each.error), "")
 
     def report_policy_problem(self, problem: str) -> None:
-        """Log and count a policy that is not in effect. An empty string clears it."""
+        """Record and log why a policy is not in effect. An empty string clears the problem."""
         if problem and problem != self._policy_problem:
             log.error("the security policy needs attention", why=problem)
         self._policy_problem = problem
@@ -269,15 +270,16 @@ class Guard:
     ) -> Caller:
         """Identify a peer from its Authorization header and verified certificate.
 
-        `certificate` is a PEM chain, or a single certificate in DER form.
-        Raises Unauthenticated if `realm` requires a login and there is no valid one. With
-        `for_jobs`, job tokens are accepted too, and the errors of `job_login` pass through.
+        `certificate` is a PEM chain, or a single certificate in DER form. Raises Unauthenticated if
+        `realm` requires authentication and the peer has no valid credentials. With `for_jobs`, job
+        tokens are accepted too, and the errors of `job_login` pass through.
         """
         try:
             parsed = self._read_certificate(certificate) if certificate else None
             required = realm in self.realms
             job = self._job_login_of(header) if for_jobs and required else None
-            # This rejects a revoked certificate even if it comes with a job token.
+            # Authenticate even if there is a job token, so that a revoked certificate is still
+            # rejected.
             login = self._authenticator.login(
                 header, parsed, required=required and job is None, now_s=time.time()
             )
@@ -291,7 +293,8 @@ class Guard:
     def _job_login_of(self, header: str | None) -> Login | None:
         if self.job_login is None or (token := job_token_in(header)) is None:
             return None
-        # An operator may have given an ordinary token the same prefix.
+        # Check the ordinary tokens first, because one of them may happen to start with the job
+        # token prefix.
         return None if digest_of(token) in self._authenticator.tokens else self.job_login(token)
 
     def read_ahead(self, certificate: bytes) -> bytes:
@@ -361,8 +364,8 @@ class Guard:
     ) -> Callable[[], None]:
         """Watch an open stream, and return a function that stops watching it.
 
-        `disconnect` is called if the login is revoked or expires, or if `authorize` raises
-        Forbidden after a change of the ACLs.
+        `disconnect` is called if the caller's credentials are revoked or expire, or if `authorize`
+        raises Forbidden after a change of the ACLs.
         """
         return self._sessions.track(caller, disconnect, authorize)
 
@@ -384,7 +387,7 @@ def grpc_authorization(context: grpc.aio.ServicerContext[Any, Any]) -> str | Non
 
 
 def peer_chain(transport: asyncio.BaseTransport | None) -> bytes | None:
-    """Return the verified client certificate and those sent with it in PEM form, if any."""
+    """Return the verified client certificate and the chain sent with it as PEM, or None."""
     connection = transport.get_extra_info("ssl_object") if transport is not None else None
     if connection is None:
         return None

@@ -36,7 +36,7 @@ CREDENTIAL_FILE: Final = "credential.json"
 
 
 class Identity:
-    """A client's TLS settings and login. `Identity()` is anonymous and does not use TLS.
+    """A client's TLS settings and credentials. `Identity()` is anonymous and does not use TLS.
 
     Certificate files are read again for new connections, so renewing them needs no restart.
 
@@ -80,7 +80,7 @@ class Identity:
             raise InvalidValue("token", "***", "must be one line of ASCII text")
         self._authorization = None if token is None else f"Bearer {token}"
         if credential is not None:
-            # Imported late, because short commands would load the whole authorizer.
+            # Import lazily, so that short commands do not pay for loading the authorizer.
             from mesos_py.security.authenticator import basic_header
 
             self._authorization = basic_header(*credential)

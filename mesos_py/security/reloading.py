@@ -42,8 +42,8 @@ class Reloadable(Generic[T]):
                 log.error("reload failed; keeping the previous version", of=self.name, error=error)
             self.error = error.message
             if isinstance(error, HostNotReady):
-                # Retry even if the files do not change, because they may load once the clock is
-                # right.
+                # Retry even if the files do not change. For example, a certificate may become valid
+                # once the host's clock is corrected.
                 self._seen = []
             return False
         self.error = None

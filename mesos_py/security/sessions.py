@@ -1,4 +1,4 @@
-"""Open streams, which end when their login or a permission that they rely on is withdrawn."""
+"""Track open streams, and close them when their credentials or permissions are revoked."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from mesos_py.errors import Forbidden, Refused, Unauthenticated
 from mesos_py.security.caller import ANONYMOUS, Caller, Login
 
 Disconnect: TypeAlias = Callable[[Refused], object]
-# Raises Forbidden if the stream is no longer allowed.
+# A callback that raises Forbidden if the stream is no longer allowed.
 Authorize: TypeAlias = Callable[[], object]
 
 
 class Sessions:
-    """The open streams of one server, by login."""
+    """The open streams of one server, grouped by the credentials that opened them."""
 
     def __init__(self) -> None:
         self._open: dict[Login, dict[Disconnect, Authorize | None]] = {}
@@ -33,7 +33,7 @@ class Sessions:
         return lambda: self._forget(login, disconnect)
 
     def end_invalid(self, why_invalid: Callable[[Login], str | None]) -> list[tuple[Login, str]]:
-        """Disconnect the logins that no longer hold, and return them with the reasons."""
+        """Close the streams with invalid credentials. Return each such `Login` with the reason."""
         ended = [(login, why) for login in self._open if (why := why_invalid(login)) is not None]
         for login, why in ended:
             for disconnect in self._open.pop(login, ()):

@@ -14,14 +14,14 @@ CLOSE_TIMEOUT_S: Final = 2.0
 
 
 def may_block(fd: int) -> bool:
-    """Return whether writes to `fd` depend on another process."""
+    """Return whether a write to `fd` can block on a slow reader, as with a pipe or terminal."""
     return not stat.S_ISREG(os.fstat(fd).st_mode)
 
 
 class BackgroundWriter:
-    """A bounded queue and a thread that writes it to a copy of a descriptor.
+    """A bounded queue, and a thread that writes the queued data to a duplicate of `fd`.
 
-    Calls of `write` must not overlap.
+    `write` must not be called concurrently.
     """
 
     def __init__(self, fd: int) -> None:
@@ -43,14 +43,15 @@ class BackgroundWriter:
         return True
 
     def close(self) -> bool:
-        """Wait briefly for the queue to be written, and return whether it was."""
+        """Stop the writer, and return whether the queue was flushed within a short timeout."""
         self._queue.put(None)
         self._thread.join(CLOSE_TIMEOUT_S)
         return not self._thread.is_alive()
 
     def _run(self) -> None:
         while True:
-            # Each write costs a wait for the GIL, so take everything that is queued.
+            # Write all queued data at once, because the thread must reacquire the GIL after each
+            # write.
             batch = [self._queue.get() for _ in range(max(1, self._queue.qsize()))]
             data = b"".join(filter(None, batch))
             self._write_all(data)

@@ -38,7 +38,7 @@ def disk_values(work_dir: Path) -> dict[str, float]:
 
 
 class HostMetrics:
-    """The metrics in `HELP`. Create it when the daemon starts."""
+    """A collector of process and disk metrics. Its creation time is the reported start time."""
 
     def __init__(self, prefix: str, work_dir: Path | None) -> None:
         self._prefix = prefix

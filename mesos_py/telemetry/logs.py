@@ -153,7 +153,7 @@ def level() -> str:
 class _Handler(logging.StreamHandler[TextIO]):
     """The handler that `setup` installs."""
 
-    # Takes the place of stderr within `never_blocking`.
+    # While `never_blocking` is active, log lines go to this writer instead of directly to stderr.
     writer: ClassVar[BackgroundWriter | None] = None
     _dropped = 0
 

@@ -138,7 +138,7 @@ class Metrics:
 
 
 def build_info(prefix: str) -> Metric:
-    """Return the `build_info` metric for a daemon that has no registry."""
+    """Return the `build_info` metric for a daemon that has no Prometheus registry."""
     family = GaugeMetricFamily(f"{prefix}build_info", _BUILD_INFO_HELP, labels=("version",))
     family.add_metric((VERSION,), 1)
     return family

@@ -56,7 +56,7 @@ class MetricsServer:
     def per_caller(
         cls, render: Callable[[Caller], Awaitable[bytes]], guard: Guard
     ) -> MetricsServer:
-        """Create a server whose page depends on the caller."""
+        """Create a server that renders the metrics separately for each caller."""
 
         async def page(caller: Caller = UNRESTRICTED) -> bytes:
             return await render(caller)

@@ -52,7 +52,8 @@ class BookedCluster:
         self._under: dict[str, dict[str, int]] = {}
         self._long: dict[str, dict[str, int]] = {}
         self._on_agent: dict[str, dict[tuple[str, str], dict[str, int]]] = {}
-        # The agents that have had a paused task, and the CPUs held there beyond the total.
+        # The agents that have ever had a paused task, and the CPUs granted beyond each agent's
+        # total.
         self._ever_lent: set[str] = set()
         self._borrowed: dict[str, int] = {}
         # Revocable tasks and offers by agent. Revocation tests maintain these themselves.
@@ -60,7 +61,7 @@ class BookedCluster:
         self.offers: dict[str, list[Tenant]] = {}
 
     def free(self, agent_id: str) -> Resources:
-        """Return the agent's resources that no grant holds, and the CPUs of its paused tasks."""
+        """Return the agent's ungranted resources, plus the CPUs of its paused tasks."""
         free = self._free.get(agent_id, EMPTY)
         if agent_id not in self._ever_lent:
             return free
@@ -75,7 +76,7 @@ class BookedCluster:
         return self._by_pair.get((framework_id, role), {})
 
     def offered_to(self, framework_id: str, role: str) -> Mapping[str, int]:
-        """Return nothing, because every grant counts as used from the start."""
+        """Return no resources, because this harness treats every grant as accepted immediately."""
         return {}
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
@@ -104,7 +105,7 @@ class BookedCluster:
         return _of_framework(self.tasks, framework_id)
 
     def leaving(self, agent_id: str) -> Sequence[Tenant]:
-        """Return nothing, because killed tasks end at once."""
+        """Return no tasks, because killed tasks end immediately in this harness."""
         return ()
 
     def paused(self) -> Sequence[Tenant]:
@@ -117,7 +118,7 @@ class BookedCluster:
         ]
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return the borrowed CPUs that no paused task lends any more."""
+        """Return the CPUs that are still borrowed from tasks that are no longer paused."""
         if not self._borrowed.get(agent_id):
             return 0
         paused = (each for each in self.tenants(agent_id) if each.paused_since_s is not None)
@@ -394,9 +395,9 @@ class AllocatorHarness:
         return grants
 
     def apply_pauses(self) -> list[Pause]:
-        """Apply and return the allocator's `pauses`, and end the leases that have run out.
+        """Apply and return the allocator's pause decisions, and resume tasks whose pause expired.
 
-        Call it after `cycle`. It acts on the entries that the test put in `cluster.tasks`.
+        Call this after `cycle`. It acts on the entries that the test put in `cluster.tasks`.
         """
         pauses = self.allocator.pauses()
         for pause in pauses:
@@ -484,8 +485,8 @@ class AllocatorHarness:
         """Return the reason why granting `offered` is invalid, or "" if it is valid.
 
         `before` is the agent's free resources at the start of the cycle (default: now). `lacking`
-        means that the framework has unmet needs, which exempts it from `max_offer`,
-        `min_offer_share` and its refusals.
+        means that the framework has unmet declared demand, which exempts it from `max_offer`,
+        `min_offer_share` and its decline filters.
         """
         row = self.frameworks.get(framework_id)
         agent = self.agents.get(agent_id)
@@ -552,16 +553,17 @@ class AllocatorHarness:
         return found
 
     def is_behind_booking(self, framework_id: str) -> bool:
-        """Return whether resources that are set aside for unmet needs explain a missing offer.
+        """Return whether a framework got no offer because resources are kept for waiting tasks.
 
-        A booking also counts against limits and guarantees on other agents, which `left_out` does
-        not model.
+        Such resources also count against limits and guarantees on other agents, which `left_out`
+        does not model.
         """
         if not any(self._lacks(*pair) for pair in self.competing()):
             return False
         skips = self.allocator.explain(framework_id, self.cluster, self.now_s)
         if not skips or any(skip.code == "outranked" for skip in skips):
-            # This cycle's grants have changed the bookings, so the next cycle hands out the rest.
+            # This cycle's grants changed which resources are set aside. The missing offer is
+            # acceptable if the allocator has scheduled another cycle.
             return self.allocator.next_wake_s() is not None
         return any(skip.code in ("held", "limit", "quota") for skip in skips)
 

@@ -135,7 +135,8 @@ class FakeCluster(FakeMaster):
             agent.offer_id = None
 
     def _answer_offer(self, agent: _Agent) -> None:
-        # The scheduler cannot have refused resources that were freed after the offer was made.
+        # Mark the agent as refused only if nothing was freed since the offer. The scheduler has not
+        # seen newly freed resources.
         agent.refused = not agent.free
         self._reclaim_offer(agent)
 

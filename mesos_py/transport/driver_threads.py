@@ -30,10 +30,10 @@ _MAX_WAIT_S: Final = 3600.0
 
 
 def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Handle a loop's errors, except those that gRPC causes on behalf of another loop.
+    """Handle an event loop's exceptions, ignoring harmless errors from gRPC's shared poller.
 
-    grpc.aio has one completion queue per process, and every loop polls it.  This loop can lose
-    the race for an event, or get one for another driver's loop after that has closed.
+    grpc.aio has one completion queue per process, and every event loop polls it. A loop can lose
+    the race for an event, or receive an event for another driver's loop that has already closed.
     """
     error = context.get("exception")
     if "PollerCompletionQueue" in context.get("message", "") and (
@@ -59,7 +59,7 @@ class CallbackDriver(ABC, Generic[Item]):
         self._stopping = False
         self._callback_thread: int | None = None
         self._after_callback: list[Callable[[], None]] = []
-        # A heap of (monotonic time, sequence number, function), guarded by its lock.
+        # A heap of (monotonic time, sequence number, function), guarded by `_timers_lock`.
         self._timers: list[tuple[float, int, Callable[[], object]]] = []
         self._timers_lock = threading.Lock()
         self._timer_numbers = itertools.count()
@@ -191,7 +191,7 @@ class CallbackDriver(ABC, Generic[Item]):
             self._ended.set()
 
     def _next_batch(self) -> list[Item] | None:
-        """Wait for events. Return an empty batch when a timer is due, and None at the end."""
+        """Wait for events. Return an empty batch when a timer is due, and None at shutdown."""
         with self._timers_lock:
             due_s = self._timers[0][0] if self._timers and not self._stopping else None
         if due_s is None:

@@ -64,7 +64,8 @@ class RpcConversation(Conversation[Calls, Events]):
             async for batch in call:
                 await self._deliver(batch)
         except grpc.aio.AioRpcError as error:
-            # After a failed write, wait for the peer's real status, such as a standby's redirect.
+            # A failed write gives only a generic local error. Wait for the peer's real status, such
+            # as a standby's redirect.
             status = await peer_status.wait() if error.details() == rpc.WRITE_FAILED else error
             if self._closed:
                 return self._abort_error

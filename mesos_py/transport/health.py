@@ -1,4 +1,4 @@
-"""The standard gRPC health service, grpc.health.v1.Health. It needs no login, like `/health`."""
+"""The standard gRPC health service, grpc.health.v1.Health. It needs no authentication."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Any, Final, TypeAlias
 import grpc.aio
 from google.protobuf.descriptor import ServiceDescriptor
 
-# On the wire, these are HealthCheckRequest and HealthCheckResponse. Defining those here would
-# conflict with grpcio-health-checking in the same process.
+# These types have the same wire format as HealthCheckRequest and HealthCheckResponse. Defining the
+# real messages here would conflict with grpcio-health-checking in the same process.
 from google.protobuf.wrappers_pb2 import Int32Value as Response
 from google.protobuf.wrappers_pb2 import StringValue as Request
 
@@ -26,7 +26,7 @@ Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 
 
 class Health:
-    """The health of a server and its services, which all serve until `stop`."""
+    """A health service that reports a server and its services as SERVING until `stop`."""
 
     def __init__(self, *services: ServiceDescriptor) -> None:
         # The empty name stands for the whole server.
@@ -35,14 +35,15 @@ class Health:
         self._watches: set[asyncio.Task[Any]] = set()
 
     async def stop(self) -> None:
-        """Report NOT_SERVING, and end the watches so that they do not delay the shutdown."""
+        """Report NOT_SERVING, and end the Watch streams so that they do not delay shutdown."""
         self._stopped.set()
-        # grpcio's server can stop before its handlers return, and logs those that are cancelled.
+        # Wait for the Watch handlers. Otherwise grpcio could stop first, cancel them and log each
+        # cancellation.
         if self._watches:
             await asyncio.wait(self._watches, timeout=_STOP_TIMEOUT_S)
 
     def handlers(self) -> dict[str, Any]:
-        """Return the method handlers, for a server that limits the size of their requests."""
+        """Return the method handlers. The server that uses them must limit the request size."""
         return {
             "Check": grpc.unary_unary_rpc_method_handler(self._check, *_CODECS),
             "Watch": grpc.unary_stream_rpc_method_handler(self._watch, *_CODECS),
@@ -51,8 +52,9 @@ class Health:
     def add_to(self, server: grpc.aio.Server, guard: Guard) -> None:
         """Register the service with a grpcio server.
 
-        grpcio cannot limit the request size of one method. On a server with logins, an anonymous
-        request is therefore not read, and gets the health of the whole server.
+        grpcio cannot limit the request size of a single method, so an anonymous client could send a
+        huge request. If the server requires authentication, anonymous requests are not read. The
+        service name is then unknown, so the reply gives the health of the whole server.
         """
 
         async def request_of(context: Context) -> Request:
@@ -95,7 +97,8 @@ class Health:
 def _is_trusted(guard: Guard, context: Context) -> bool:
     if Realm.OPERATOR not in guard.realms:
         return True
-    # An anonymous probe is not a failed login, and must not be logged as one.
+    # Skip authentication if there are no credentials, so that anonymous health probes are not
+    # logged as failed logins.
     if grpc_authorization(context) is None and not context.auth_context().get("x509_pem_cert"):
         return False
     try:

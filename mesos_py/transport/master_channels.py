@@ -1,7 +1,8 @@
-"""The channels of an agent or scheduler to the leading master and to its likely successors.
+"""The gRPC channels from an agent or scheduler to the leading master and its likely successors.
 
-Connecting ahead takes thousands of TCP and TLS handshakes out of a failover. An idle connection
-carries no login: the master checks the certificate against its current policy for each stream.
+Connecting in advance avoids thousands of TCP and TLS handshakes during a failover. An idle
+connection grants no access: the master checks the certificate against its current policy for each
+stream.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from mesos_py.security.identity import Identity
 from mesos_py.security.tls.contexts import Tls
 from mesos_py.transport import rpc
 
-# Idle channels are opened and checked at random intervals of one to two times this.
+# Idle channels are opened and checked at random intervals of one to two times this value.
 REFRESH_S: Final = 5.0
 
 
@@ -32,7 +33,7 @@ class _Entry(NamedTuple):
 
 
 class MasterChannels:
-    """At most one channel in use, and an idle one to each master that may lead next."""
+    """At most one gRPC channel in use, plus an idle channel to each master that may lead next."""
 
     def __init__(self, detector: Detector, identity: Identity) -> None:
         self._detector = detector
@@ -50,7 +51,7 @@ class MasterChannels:
         return entry.channel
 
     async def release(self, *, not_leader: bool = False) -> None:
-        """Close the channel in use, unless it leads to a successor that is not elected yet."""
+        """Close the channel in use, or keep it for later if its master may still be elected."""
         if self._in_use is None:
             return
         (entry, refreshing), self._in_use = self._in_use, None
@@ -61,7 +62,10 @@ class MasterChannels:
             await entry.channel.close()
 
     async def refresh(self) -> None:
-        """Connect to the current successors, and close outdated channels. Raises Unavailable."""
+        """Connect to the masters that may lead next, and close stale channels.
+
+        Raises Unavailable.
+        """
         wanted = await self._detector.successors()
         for address, entry in list(self._idle.items()):
             if address not in wanted or not self._is_usable(entry):
@@ -80,7 +84,7 @@ class MasterChannels:
     async def _refresh_periodically(self) -> None:
         while True:
             await asyncio.sleep(random.uniform(REFRESH_S, 2 * REFRESH_S))
-            # The detector logs its own problems.
+            # Ignore errors, because the leader detector already logs them.
             with contextlib.suppress(MesosPyError):
                 await self.refresh()
 
@@ -89,5 +93,6 @@ class MasterChannels:
         return _Entry(address, rpc.open_channel(address, self._identity), tls, ahead)
 
     def _is_usable(self, entry: _Entry) -> bool:
-        # After a reload, the channel's certificate may be revoked or its master no longer trusted.
+        # Do not reuse a channel after the TLS files were reloaded. Its certificate may be revoked,
+        # or the master may no longer be trusted.
         return entry.tls is self._identity.tls() and rpc.is_up(entry.channel)

@@ -109,7 +109,8 @@ def channel_options() -> Options:
     return [
         *_COMMON_OPTIONS,
         ("grpc.keepalive_permit_without_calls", 1),
-        # By default, a connection to a standby master would close after 30 minutes without calls.
+        # Disable the idle timeout, which would close a connection to a standby master after 30
+        # minutes without calls.
         ("grpc.client_idle_timeout_ms", 2**31 - 1),
         ("grpc.primary_user_agent", f"mesos-py/{VERSION}"),
         # Cluster traffic must not go through $http_proxy.
@@ -422,7 +423,7 @@ def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.M
             return errors.Unavailable(f"{peer} did not respond in time", address=peer)
         case grpc.StatusCode.CANCELLED:
             return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
-        # WRITE_FAILED is a local status; see `PeerStatus`.
+        # WRITE_FAILED is generated locally and not by the peer; see `PeerStatus`.
         case grpc.StatusCode.INTERNAL if "RST_STREAM" in message or message == WRITE_FAILED:
             return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
         case grpc.StatusCode.RESOURCE_EXHAUSTED:
@@ -439,7 +440,8 @@ def _connect_failure(message: str) -> str:
     if (reason := tls_errors.explain(message)) is not None:
         return reason
     if "TSI_DATA_CORRUPTED" in message:
-        # With TLS 1.3, the server's alert arrives after the handshake, and grpcio drops its text.
+        # With TLS 1.3, the server's rejection arrives as an alert after the handshake. grpcio drops
+        # the alert's text and reports corrupted data.
         return TLS_REJECTED
     if message.startswith("failed to connect") and _CLOSED_EARLY.search(message):
         # gRPC servers give no reason when they reject a handshake.

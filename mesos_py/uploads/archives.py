@@ -25,7 +25,10 @@ class Archive(NamedTuple):
 def pack(
     stack: contextlib.ExitStack, entries: Iterable[packing.Entry], progress: Callable[[int], None]
 ) -> Archive:
-    """Pack entries into a file that `stack` closes. Raises InvalidValue or Refused."""
+    """Pack entries into a temporary tar file that `stack` closes.
+
+    Raises InvalidValue or Refused.
+    """
     with _writing(stack, "pack") as file:
         return Archive(file, packing.pack(entries, file, progress), file.tell())
 
@@ -33,7 +36,7 @@ def pack(
 def download(
     stack: contextlib.ExitStack, client: OperatorClient, user: str, digest: str
 ) -> Archive:
-    """Copy an upload into a file that `stack` closes. Raises MesosPyError."""
+    """Download an upload into a temporary file that `stack` closes. Raises MesosPyError."""
     request, found = GetUploadRequest(user=user, digest=digest), hashlib.sha256()
     with _writing(stack, "store") as file:
         while data := client.read_upload(request).data:
@@ -49,7 +52,8 @@ def download(
 def _writing(stack: contextlib.ExitStack, verb: str) -> Iterator[IO[bytes]]:
     try:
         file = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
-        stack.callback(file.raw.close)  # a failed write must not be flushed again
+        # Close the raw file first, so that closing the buffer does not retry a failed write.
+        stack.callback(file.raw.close)
         yield file
     except OSError as error:
         where = "the temporary directory (TMPDIR)"

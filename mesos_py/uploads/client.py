@@ -1,4 +1,4 @@
-"""The client that sends an upload to the leader, and again to each later one."""
+"""The client that sends an upload to the leading master, and resends it after each failover."""
 
 from __future__ import annotations
 
@@ -25,19 +25,21 @@ log = logs.get("uploads")
 RENEW_S: Final = 2.0
 _RETRY_S: Final = 0.5
 _RELEASE_S: Final = 1.0
-# A standby must answer its first call quickly. Its last one includes an fsync of the archive.
+# Timeouts for copying to a standby master. The first call only probes the standby, and must be
+# quick. The last call includes an fsync of the archive.
 _PROBE_S: Final = 5.0
 _SYNC_S: Final = 60.0
-# Chunks grow only while they are quick, so that a slow link does not run into the call's timeout.
+# The chunk size grows only while each chunk takes less than _QUICK_S, so that calls on a slow link
+# do not time out.
 _MIN_CHUNK_BYTES: Final = 32 * 1024
 _QUICK_S: Final = 1.0
 
-# Takes the step ("packing" or "sending"), the bytes done and the total.
+# A callback that takes the step ("packing" or "sending"), the bytes done and the total bytes.
 Progress: TypeAlias = Callable[[str, int, int], None]
 
 
 class Upload:
-    """A snapshot of local files that tasks can fetch for as long as it is open.
+    """A snapshot of local files that tasks can fetch while this object is open.
 
     ```python
     with Upload(["job.sh", "lib"]) as upload:
@@ -52,7 +54,7 @@ class Upload:
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
         warn: Called if a durable upload lacks a copy, and from a thread if the master later refuses
             the upload. Defaults to logging.
-        durable: Store it on the disk of every running master, for a job that is submitted next.
+        durable: Store the upload on every running master's disk, for a job submitted next.
 
     Attributes:
         size: The size of the archive in bytes. Set by `open`.
@@ -101,7 +103,7 @@ class Upload:
         self.close()
 
     def open(self, progress: Progress | None = None) -> None:
-        """Pack and send the files, unless that is done. Blocks; raises MesosPyError.
+        """Pack and send the files, unless already open. Blocks; raises MesosPyError.
 
         `progress` takes the step ("packing" or "sending"), the bytes done and the total.
         """
@@ -125,7 +127,8 @@ class Upload:
         """Let the master discard the upload. Sandboxes keep their files. Idempotent."""
         self._closed.set()
         if self._keeper is not None:
-            # The lease expires anyway, so an unresponsive master need not be waited for.
+            # Wait only briefly. If the master does not respond, the upload's lease there expires by
+            # itself.
             self._keeper.join(_RELEASE_S)
 
     def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:
@@ -154,7 +157,8 @@ class Upload:
         if leader.elected and not leader.peers:
             self._warn(f"{risk} if this master is lost, because no standby master is running")
         durable = dict.fromkeys(leader.peers, False)
-        # The second pass renews the copies, because the first may have outlasted their leases.
+        # Visit the standbys twice. Copying can take so long that the earliest copies' leases
+        # expire, and the second round renews them.
         for progress in (report, _ignore):
             for address in list(durable):
                 peer = OperatorClient(address, timeout_s=_PROBE_S, identity=self._client.identity)
@@ -172,7 +176,7 @@ class Upload:
         self.copies = leader.durable + sum(durable.values())
 
     def _send(self, client: OperatorClient, archive: IO[bytes], report: Progress) -> None:
-        """Renew the lease, and send whatever the master lacks."""
+        """Renew the upload's lease on a master, and send any bytes that the master lacks."""
         request, length, answered_s = self._request(), _MIN_CHUNK_BYTES, time.monotonic()
         while not self._closed.is_set():
             try:

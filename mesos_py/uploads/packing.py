@@ -19,14 +19,14 @@ from mesos_py.model.task_input import MAX_CHUNK_BYTES
 
 FIELD: Final = "upload"
 MAX_ENTRIES: Final = 100_000
-# The fetcher's limit.
+# The maximum directory depth that the agent accepts when it unpacks an archive.
 MAX_DEPTH: Final = 64
 _LOG: Final = re.compile(r"std(out|err)(\.\d+)?")
 _END: Final = bytes(2 * tarfile.BLOCKSIZE)
 
 
 class Source(NamedTuple):
-    """A local path and its place in the sandbox."""
+    """A local path and its destination in the sandbox."""
 
     path: str
     name: PurePosixPath
@@ -43,7 +43,11 @@ class Entry(NamedTuple):
 
 
 def source_of(given: str | os.PathLike[str]) -> Source:
-    """Place a path under its base name or, as in rsync, under what follows a `/./`."""
+    """Map a local path to its name in the sandbox.
+
+    The name is the path's base name. As in rsync, a path such as `a/./b/c` keeps the part after
+    `/./` instead.
+    """
     try:
         path = os.fsdecode(given)
     except TypeError:
@@ -134,7 +138,8 @@ def _walk(
         raise InvalidValue(FIELD, path, "is not a directory")
     for child in children:
         below = name / child.name
-        # The local path is compared literally, or a wildcard could match a parent of the upload.
+        # Compare the local path literally. As a glob, a pattern could match a directory above the
+        # uploaded directory.
         if child.as_posix() in exclude or skip(child):
             continue
         texts = child.name, str(below)
@@ -164,13 +169,13 @@ def _describe(path: str, name: PurePosixPath, found: os.stat_result) -> tarfile.
 
 
 def _may_escape(link: PurePosixPath, target: PurePosixPath) -> bool:
-    """Return whether the fetcher would refuse a link."""
+    """Return whether a symlink could point outside the sandbox, which the agent would refuse."""
     down = list(dropwhile("..".__eq__, target.parts))
     return target.is_absolute() or ".." in down or len(target.parts) - len(down) >= len(link.parts)
 
 
 def require_mergeable(entry: Entry, other: Entry) -> None:
-    """Raise InvalidValue unless two entries of one name are directories or the same file."""
+    """Raise InvalidValue unless two entries with one name are both directories or the same file."""
     if entry is other:
         return
     directories = entry.info.isdir() and other.info.isdir()

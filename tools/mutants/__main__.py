@@ -18,7 +18,7 @@ from typing import Final
 
 from tools.mutants import discovery, instrumentation
 
-# The in-process test files that are candidates contain one of these words.
+# Selects the unit and property test files that may exercise authorization.
 _SETS_A_POLICY: Final = re.compile(
     r"Caller\b|acls|Authorizer|Forbidden|Secured|tenants|\.principal|principal=|Visibility"
     r"|kit.denials"
@@ -27,7 +27,7 @@ _REAL_PROCESS_TESTS: Final = ("security/test_*.py", "*/test_access.py", "*/test_
 
 
 def candidate_tests(root: Path) -> list[str]:
-    """Return the test files that may exercise a denial."""
+    """Return the test files that may exercise an authorization denial."""
     files = [
         each
         for kind in ("unit", "property")
@@ -85,15 +85,16 @@ def main() -> int:
         )
         path = os.pathsep.join([str(copy), str(Path(__file__).parents[2])])
         environment = {"HYPOTHESIS_PROFILE": "ci", **os.environ, "PYTHONPATH": path}
-        # Tests that are forked and then killed leave temporary files.
+        # Use a private TMPDIR, because killed test processes leave temporary files behind.
         (scratch := Path(directory, "tmp")).mkdir()
         scratch.chmod(0o1777)
         environment["TMPDIR"] = str(scratch)
-        # Without bytecode, every daemon would compile the instrumented modules again.
+        # Allow bytecode caching, or every daemon would compile the instrumented modules again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         command = [*_isolation(), sys.executable, "-m", "tools.mutants.campaign", str(plan)]
         with subprocess.Popen(command, cwd=copy, env=environment) as campaign:
-            # Ctrl-C also reaches the campaign, which needs the copy until it has stopped its tests.
+            # Keep waiting after Ctrl-C. The subprocess gets the signal too, and needs the copied
+            # source tree until it has stopped its tests.
             while campaign.returncode is None:
                 with contextlib.suppress(KeyboardInterrupt):
                     campaign.wait()

@@ -1,4 +1,4 @@
-"""The run of all mutants, as a pytest plug-in in the instrumented copy.
+"""A pytest plug-in that tests every mutant in the instrumented copy of the source tree.
 
 Usage: python -m tools.mutants.campaign PLAN, where PLAN is the JSON file that `__main__` wrote.
 """
@@ -33,11 +33,11 @@ class Plan:
 
 
 class UnmutatedFailure(Exception):
-    """A test does not pass although no check is disabled."""
+    """A test failed even though no authorization check was disabled."""
 
 
 class Campaign:
-    """Runs the unit, property and real-process tests in turn, until no mutant is alive."""
+    """A plug-in that runs unit, property and real-process tests until every mutant is killed."""
 
     def __init__(self, plan: Plan, output: TextIO) -> None:
         self._plan = plan
@@ -91,7 +91,8 @@ class Campaign:
         if items:
             self._alive[number] = f"it denies in {len(items)} tests, which pass without it"
         for item, result in self._failures(number, items):
-            # A test that failed before the mutant changed any decision is flaky.
+            # Count a failure only if the mutant changed an authorization decision during the test.
+            # Any other failure is flakiness.
             if result.outcome == Outcome.FAILED and number in result.denials:
                 if item not in self._pass_alone:
                     self._run_unmutated([item])
@@ -129,10 +130,11 @@ def _stage(item: pytest.Item) -> int:
 
 
 def main(plan_file: Path) -> int:
-    """Run the plan, and return the exit status."""
+    """Test the mutants that `plan_file` lists, and return the exit status."""
     plan, log = Plan(**json.loads(plan_file.read_text())), plan_file.with_name("pytest.log")
     with os.fdopen(os.dup(1), "w") as output, log.open("w") as file:
-        # The report of pytest would list the failures that mutants are meant to cause.
+        # Redirect pytest's report to a log, because it lists the failures that mutants are meant to
+        # cause.
         os.dup2(file.fileno(), 1)
         campaign = Campaign(plan, output)
         options = ["-q", "--tb=native", "-m", "not extended", "-p", "no:cacheprovider"]

@@ -1,4 +1,4 @@
-"""The search for authorization checks in the syntax trees of the source."""
+"""Find the authorization checks in the source code's syntax trees."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from tools.mutants.switch import DECISIONS
 
 PACKAGES: Final = ("master", "agent", "frameworks", "mesos_py")
 AUTHORIZER: Final = "mesos_py/security/authorization/authorizer.py"
-# The authorizer itself, and the code that writes or describes a policy but enforces nothing.
+# Files to skip: the authorizer itself, and code that writes or describes a policy without enforcing
+# it.
 _NOT_ENFORCING: Final = re.compile(
     r"mesos_py/(cli/|security/(authority|authorization/(acl_file|actions|authorizer|grants|rights))\.py)"
 )
@@ -25,13 +26,15 @@ _RELEVANT: Final = re.compile(
     r"|\.(may_|admit|view\b)|readable_|require_|import.*(access|permissions|rights)|access.* import"
 )
 
-# The methods of `Caller` that decide. `hold` and `denied` have rules of their own.
+# The `Caller` methods that make authorization decisions. `hold` and `denied` are handled
+# separately.
 CALLER_DECISIONS: Final = frozenset({"may", "may_all", "require", "recheck"})
 # Classes whose methods filter what a caller sees.
 _VIEWS: Final = frozenset({"Visibility", "Disclosure"})
-# The agent's core knows `Visibility` only by its base class.
+# Include `View`, because the agent's core refers to `Visibility` only through that base class.
 _VIEW_TYPES: Final = _VIEWS | {"View"}
-# A function that contains a check is a helper if its module or its name matches.
+# A function that contains a check is an authorization helper if its module or name matches these
+# patterns. Calls to a helper count as checks too.
 _HELPER_MODULE: Final = re.compile(r"/(access|permissions|visibility|rights|launches)(\.py|/)")
 _HELPER_NAME: Final = re.compile(r"authoriz|^_?(require|may|hide|admit|readable|is_visible)(_|$)")
 _ACTION: Final = "authorization.actions.Action"
@@ -42,7 +45,7 @@ _STRANGER_TESTS: Final = (ast.NotEq, ast.NotIn)
 
 
 class Kind(StrEnum):
-    """How a check is disabled. Except for PROPERTY, each names a function of `switch`."""
+    """How a check is disabled. Each value except PROPERTY names a function in `switch.py`."""
 
     CALL = auto()
     PROPERTY = auto()
@@ -83,7 +86,7 @@ class Module:
                 if not isinstance(child, ast.expr_context):
                     self.parents[child] = node
                     self.nodes.append(child)
-        # The dotted name behind each name that was imported with `from`.
+        # The fully qualified name of each name that was imported with `from`.
         self.imports = {
             alias.asname or alias.name: f"{node.module}.{alias.name}"
             for node in self.nodes
@@ -145,7 +148,7 @@ def discover(modules: list[Module]) -> list[Check]:
 
 
 class _Search:
-    """The checks of a set of modules. Later rules build on what earlier rules found."""
+    """A search for the authorization checks in modules. Each step builds on the earlier results."""
 
     def __init__(self, modules: list[Module]) -> None:
         self.found: dict[Module, dict[ast.expr, Kind]] = {each: {} for each in modules}
@@ -181,7 +184,7 @@ class _Search:
             return Kind.ROUTE
         if isinstance(node, ast.Attribute):
             return _decision(node, call) or self._filter(module, node)
-        # A view that is built for one expression is covered by the check on its method.
+        # Skip `Visibility(...).method()`, because the method call already counts as a check.
         is_kept = call and call.args and not isinstance(module.parents[call], ast.Attribute)
         return Kind.CALL if node.id == "Visibility" and is_kept else None
 
@@ -194,7 +197,7 @@ class _Search:
         return kind if _last_name(node.value).lstrip("_") in self._view_names else None
 
     def _add_refusals(self, module: Module) -> None:
-        """Add the conditions that lead to a refusal."""
+        """Record each `if` condition that leads to denying a request as a check."""
         found = self.found[module]
         for node in module.nodes:
             if isinstance(node, ast.If):
@@ -208,14 +211,14 @@ class _Search:
                         found.setdefault(reason, Kind.REFUSES)
 
     def _drop_repeated_refusals(self, module: Module) -> None:
-        """Drop the conditions that only pass on the result of another check."""
+        """Drop the `if` conditions that contain another check, to avoid duplicate mutants."""
         found = self.found[module]
         for node, kind in list(found.items()):
             if kind is Kind.REFUSES and sum(each in found for each in ast.walk(node)) > 1:
                 del found[node]
 
     def _add_helper_calls(self) -> bool:
-        """Add the uses of functions that wrap checks. Return whether a helper was new."""
+        """Record calls to helpers that wrap checks. Return whether a new helper was found."""
         helpers = {
             name
             for module, found in self.found.items()
@@ -230,7 +233,7 @@ class _Search:
         return bool(new)
 
     def _add_actions(self, module: Module) -> None:
-        """Add each `Action.NAME` that is not simply the argument of a check."""
+        """Record each `Action.NAME` as a check, unless it is just the argument of another check."""
         found = self.found[module]
         for node in _actions_in(module, module.nodes):
             parent = module.parents[node]
@@ -271,7 +274,7 @@ def _decision(node: ast.Attribute, call: ast.Call | None) -> Kind | None:
 
 
 def _ownership_test(node: ast.Compare) -> Kind | None:
-    """Classify a comparison of principals, or the search for a user in a list."""
+    """Classify an ownership check: a comparison of principals, or a `user in list` test."""
     operator, right = node.ops[0], node.comparators[0]
     attributes = {each.attr for each in ast.walk(node) if isinstance(each, ast.Attribute)}
     subject, is_search = _last_name(node.left), isinstance(operator, ast.In | ast.NotIn)
@@ -301,9 +304,10 @@ def _is_refusal(module: Module, condition: ast.expr, last: ast.stmt) -> bool:
 
 
 def _helpers_around(module: Module, node: ast.AST) -> Iterator[str]:
-    """Yield the name of the helper that contains a check, if the function is one."""
+    """Yield the name of the function around a check, if it is an authorization helper."""
     for function in module.ancestors(node):
-        # Coroutines and context managers decide after the call has returned.
+        # Skip coroutines and decorated functions such as context managers, whose checks run only
+        # after the call has returned.
         if isinstance(function, ast.FunctionDef) and not function.decorator_list:
             is_named = _HELPER_NAME.search(function.name)
             parent = module.parents[function]
@@ -318,12 +322,15 @@ def _helpers_around(module: Module, node: ast.AST) -> Iterator[str]:
 
 
 def _returns_function(function: ast.FunctionDef) -> bool:
-    """Return whether a function builds a rule, whose `Action` arguments are the checks."""
+    """Return whether a function builds a `Rule` or an `Access`.
+
+    For such a function, the `Action` arguments count as the checks.
+    """
     return function.returns is not None and _last_name(function.returns) in ("Rule", "Access")
 
 
 def _view_members(modules: list[Module]) -> Iterator[tuple[tuple[str, str], Kind]]:
-    """Yield the package and name of each filtering member of the view classes."""
+    """Yield ((package, name), kind) for each filtering member of `Visibility` and `Disclosure`."""
     for module in modules:
         package = module.package
         for node in module.tree.body:
@@ -338,7 +345,7 @@ def _view_members(modules: list[Module]) -> Iterator[tuple[tuple[str, str], Kind
 
 
 def _view_names(module: Module) -> Iterator[str]:
-    """Yield the variables, attributes and functions that are declared or assigned as a view."""
+    """Yield the names of variables, attributes and functions whose type is in `_VIEW_TYPES`."""
     for node in module.nodes:
         match node:
             case ast.arg(arg=name, annotation=hint) | ast.FunctionDef(name=name, returns=hint):

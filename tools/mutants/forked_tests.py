@@ -1,4 +1,4 @@
-"""Runs of collected tests in a forked process, which saves starting pytest for each mutant."""
+"""Run collected tests in a forked process, to avoid starting pytest again for each mutant."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Result:
 
 
 def run(items: Sequence[pytest.Item], mutant: int, timeout_s: float) -> list[Result]:
-    """Run tests until one does not pass. Each has `timeout_s`."""
+    """Run tests against a mutant, stopping at the first failure. `timeout_s` applies per test."""
     reader, writer = os.pipe()
     if (pid := os.fork()) == 0:
         os.close(reader)
@@ -52,7 +52,8 @@ def run(items: Sequence[pytest.Item], mutant: int, timeout_s: float) -> list[Res
     os.close(writer)
     data, problem = b"", "the test process ended early"
     try:
-        # The child ends with an empty line, because its own children may keep the pipe open.
+        # Read until the child's final empty line. EOF may never come, because the child's
+        # subprocesses can keep the pipe open.
         while not data.endswith(b"\n\n"):
             if not select.select([reader], [], [], timeout_s)[0]:
                 problem = f"no result within {timeout_s:g} s"
@@ -70,7 +71,7 @@ def run(items: Sequence[pytest.Item], mutant: int, timeout_s: float) -> list[Res
 
 
 def is_clean(result: Result) -> bool:
-    """Return whether a test found no fault."""
+    """Return whether a test passed or was skipped."""
     return result.outcome in (Outcome.PASSED, Outcome.SKIPPED)
 
 
@@ -82,7 +83,7 @@ def _stop(pid: int, *, interrupt: bool) -> None:
         if os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
             break
         time.sleep(0.002)
-    # The child is not reaped yet, so its ID still names only its own process group.
+    # The child is not reaped yet, so its PID cannot have been reused for another process group.
     with contextlib.suppress(ProcessLookupError):
         os.killpg(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
@@ -132,7 +133,7 @@ class _Recorder:
             is_verdict = call.when == "call" and error is not None and not _is_accident(error)
             result.outcome = Outcome.FAILED if is_verdict else Outcome.BROKEN
             result.details = report.longreprtext
-            # This makes pytest finalize the fixtures of wider scope too.
+            # Stopping the session makes pytest finalize module- and session-scoped fixtures too.
             item.session.shouldstop = "a test failed"
         return report
 

@@ -1,4 +1,4 @@
-"""A copy of the source tree in which any one check can be disabled at run time."""
+"""Build a copy of the source tree in which any authorization check can be disabled at run time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ _NOT_COPIED: Final = shutil.ignore_patterns(".*", "node_modules", "build", "dist
 
 def copy_tree(root: Path, copy: Path) -> None:
     """Copy the source tree without its caches and build products."""
-    # Only the top level is filtered by all patterns, because packages may have such names.
+    # Apply the full ignore list only at the top level, because a nested package may have a name
+    # such as "build".
     shutil.copytree(
         root,
         copy,
@@ -27,12 +28,15 @@ def copy_tree(root: Path, copy: Path) -> None:
 
 
 def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]) -> None:
-    """Copy the tree, and instrument `checks` under their indices. This consumes `modules`."""
+    """Copy the source tree and instrument each check, using its index as its mutant number.
+
+    This modifies the syntax trees in `modules`.
+    """
     copy_tree(root, copy)
     shutil.copy(switch.__file__, copy / f"{SWITCH}.py")
     trace = copy / switch.TRACE.name
     trace.touch()
-    # Tests may start daemons as other users.
+    # Make the trace file world-writable, because tests may start daemons as other users.
     trace.chmod(0o666)
     wrapper = _Wrapper({each.node: (number, each.kind) for number, each in enumerate(checks)})
     paths = {each.path for each in checks}
@@ -44,8 +48,8 @@ def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]
 
 
 def replace_file(file: Path, text: str) -> None:
-    """Replace a file of the copy."""
-    # Writing through a symbolic link could change the working tree.
+    """Replace a file in the copied source tree."""
+    # Unlink first, because writing through a symbolic link could change the original tree.
     file.unlink()
     file.write_text(text)
 

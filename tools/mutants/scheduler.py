@@ -24,15 +24,16 @@ _FAILURE: Final = re.compile(r"^FAILED (.+): (\d+)$", re.MULTILINE)
 
 
 class NoVerdict(Exception):
-    """The oracle failed for a reason that says nothing about its rules."""
+    """The test oracle (`tests.kit.sharing`) failed without reporting a violated sharing rule."""
 
 
 def read_verdict(status: int, output: str) -> str:
-    """Return the rule and the seed that failed in a run of the oracle, or "" if it passed."""
+    """Return the violated rule and the seed from the test oracle's output, or "" if it passed."""
     if status == 0:
         return ""
     failure = _FAILURE.search(output)
-    # Any test would notice an exception, so a mutant that raises one proves nothing.
+    # A mutant that raises an exception says nothing about the oracle's rules, because any test
+    # would catch it.
     if failure is None or failure[1] == "error":
         raise NoVerdict(f"the oracle crashed:\n{output}")
     return f"{failure[1]} on seed {failure[2]}"
@@ -40,7 +41,8 @@ def read_verdict(status: int, output: str) -> str:
 
 def _run_oracle(copy: Path, *, caches_bytecode: bool) -> str:
     environment = {**os.environ, "PYTHONPATH": str(copy)}
-    # Python could take the bytecode of one mutant for the next, if both have the same length.
+    # Do not cache a mutant's bytecode. Python could reuse it for the next mutant if both source
+    # files have the same size.
     environment["PYTHONDONTWRITEBYTECODE"] = "" if caches_bytecode else "1"
     done = subprocess.run(
         _ORACLE, cwd=copy, env=environment, capture_output=True, text=True, check=False

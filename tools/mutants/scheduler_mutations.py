@@ -1,4 +1,4 @@
-"""The mutations of the allocator that the sharing oracle must notice. Each breaks one rule."""
+"""Allocator mutations that `tests.kit.sharing` must detect. Each breaks one sharing rule."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""The run-time half of the mutants, which instrumented modules import as `_mutants`.
+"""The run-time support for mutation tests, which instrumented modules import as `_mutants`.
 
-Every check in the instrumented copy calls this module with its number. If the check is the active
-mutant, it allows. Otherwise it decides as usual. In both cases a denial is appended to the trace.
-The active mutant and the trace are files beside this module, so they reach every daemon.
+Every instrumented authorization check calls this module with its number. The check that is the
+active mutant always allows the request, and other checks decide as usual. Every denial, even an
+overruled denial, is appended to a trace file. The trace and the active mutant's number are files
+beside this module, so that all daemons share them.
 """
 
 from __future__ import annotations
@@ -26,14 +27,15 @@ DECISIONS: Final[dict[str, Callable[[Any], Any]]] = {
     "allows_all": lambda _: True,
     "is_administrator": lambda _: True,
     "has_administrator": lambda _: True,
-    # A grant reserves the object for its principal, so True is the restrictive answer.
+    # False is the permissive result here. If a rule grants the object to some principal, other
+    # callers face an extra check.
     "grants_object": lambda _: False,
 }
 
-# The checks whose calls are in progress.
+# The numbers of the authorization checks that are currently executing.
 _enclosing: Final = contextvars.ContextVar[tuple[int, ...]]("enclosing", default=())
 _active = int(ACTIVE.read_text()) if ACTIVE.exists() else NO_MUTANT
-# Bound now, because tests patch these functions to simulate failures.
+# Keep references to the real functions, because tests patch `os` to simulate failures.
 _open, _write, _close = os.open, os.write, os.close
 
 
@@ -45,16 +47,16 @@ def activate(number: int) -> None:
 
 
 def take_denials() -> set[int]:
-    """Return the checks that denied, or would have, since the last call."""
+    """Return and clear the numbers of the checks that denied a request, or would have."""
     found = set(map(int, TRACE.read_bytes().split()))
     os.truncate(TRACE, 0)
     return found
 
 
 def _is_overruled(*own: int) -> bool:
-    """Trace a denial, and return whether the active mutant turns it into a permission."""
+    """Record a denial in the trace file, and return whether the active mutant overrules it."""
     numbers = (*own, *_enclosing.get())
-    # A lost record can only make a mutant survive.
+    # Ignore write errors. A lost record can make a mutant survive, but never counts it as killed.
     with contextlib.suppress(OSError):
         fd = _open(TRACE, os.O_WRONLY | os.O_APPEND)
         try:
@@ -65,7 +67,7 @@ def _is_overruled(*own: int) -> bool:
 
 
 def install(authorizer: type) -> None:
-    """Route the decisions of the `Authorizer` class through the mutants."""
+    """Patch the `Authorizer` class, so that the active mutant can overrule its denials."""
 
     def wrap(method: Callable[..., Any], permissive: Callable[[Any], Any]) -> Callable[..., Any]:
         @functools.wraps(method)
@@ -96,7 +98,7 @@ def call(number: int, function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def action(number: int, member: Any) -> Any:
-    """Return a copy of an `Action` that attributes the decisions about it to a check."""
+    """Return a copy of an `Action` whose authorization decisions count for check `number`."""
     marked: Any = str.__new__(type(member), member)
     vars(marked).update(vars(member), marks=(*getattr(member, "marks", ()), number))
     return marked

@@ -41,7 +41,8 @@ class ZooKeeperDetector(Detector):
         self._leader: Address | None = None
         # The node that `_leader` was read from.
         self._node: str | None = None
-        # The second candidate's node, and its address once that has been read.
+        # The ZooKeeper node of the master that is next in line to lead, and that master's address
+        # once it has been read.
         self._next_node: str | None = None
         self._next_address: Address | None = None
         self._watchers: set[asyncio.Event] = set()
@@ -121,7 +122,8 @@ class ZooKeeperDetector(Detector):
         return {} if self._session is None else self._session.tls_failures
 
     def _rejections(self) -> int:
-        # A closed connection is not a rejection, because the server may be back in a moment.
+        # Do not count a closed connection as a TLS rejection, because the server may just be
+        # restarting.
         return sum(not each.endswith(CLOSED) for each in self._tls_failures().values())
 
     async def _leader_unless_rejected(self) -> Address | None:
@@ -293,7 +295,8 @@ def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) ->
 
     thread = threading.Thread(target=asyncio.run, args=(detect(),), daemon=True)
     thread.start()
-    # Closing the session with a hung server takes seconds, and can finish in the background.
+    # Limit the wait. Closing a session with a hung server takes seconds, and can finish in the
+    # background.
     thread.join(max(0.0, within_s) + 0.25)
     if found is None:
         reason = detector.problem or f"no leading master found within {within_s:.1f} s"

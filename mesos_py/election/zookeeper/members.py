@@ -1,6 +1,7 @@
 """Ask the members of a ZooKeeper ensemble for their state, version and certificate.
 
-The probe sends `srvr` to the client port, which needs neither a session nor a quorum.
+The probe sends the `srvr` command to the client port. The command needs neither a session nor a
+quorum.
 """
 
 from __future__ import annotations
@@ -31,19 +32,20 @@ _MODE: Final = re.compile(r"^Mode: (leader|follower|observer|standalone|read-onl
 
 
 class State(StrEnum):
-    """A member's mode, or the reason why the member cannot be used."""
+    """A ZooKeeper server's mode, or the reason why the server cannot be used."""
 
     LEADER = auto()
     FOLLOWER = auto()
     OBSERVER = auto()
     STANDALONE = auto()
     NO_QUORUM = auto()
-    # The member accepted the connection and closed it. A TLS port may do so without a quorum.
+    # The server accepted the connection and then closed it. A TLS port may do this while the
+    # ensemble has no quorum.
     CLOSED = auto()
     UNREACHABLE = auto()
     CERTIFICATE_EXPIRED = auto()
     TLS_FAILED = auto()
-    # The member was not probed yet, or its reply was not understood.
+    # The server was not probed yet, or its reply was not understood.
     UNKNOWN = auto()
 
 
@@ -54,7 +56,7 @@ class Member:
     address: str
     state: State = State.UNKNOWN
     version: str = ""
-    # When the member's certificate or a CA above it expires, if a handshake succeeded.
+    # The earliest expiry time in the server's certificate chain, if a TLS handshake succeeded.
     expires_s: float | None = None
     detail: str = ""
 
@@ -64,14 +66,14 @@ class Member:
 
     @property
     def can_lose_writes(self) -> bool:
-        """Whether the member has the replication bugs, which do not affect a single server."""
+        """Whether the server's version has known replication bugs. False in standalone mode."""
         if not self.version or self.state is State.STANDALONE:
             return False
         return tuple(map(int, self.version.split("."))) < MIN_SAFE_VERSION
 
 
 def parse_reply(address: str, reply: str) -> Member:
-    """Interpret a member's reply to `srvr`."""
+    """Parse a ZooKeeper server's reply to the `srvr` command."""
     version = found[1] if (found := _VERSION.search(reply)) else ""
     if mode := _MODE.search(reply):
         state = State.NO_QUORUM if mode[1] == "read-only" else State(mode[1])
@@ -118,11 +120,11 @@ async def _ask(address: Address, tls: Tls | None) -> Member:
             expires_s = server_expiry(tls, writer.get_extra_info("ssl_object")).expires_s
         writer.write(b"srvr")
         reply = await reader.read(_MAX_REPLY_BYTES)
-        # The member may reset the connection after its reply.
+        # The server may reset the connection after its reply.
         with contextlib.suppress(OSError):
             while part := await reader.read(_MAX_REPLY_BYTES - len(reply)):
                 reply += part
     finally:
-        # A graceful TLS shutdown would wait for a member that hangs.
+        # Abort, because a graceful TLS shutdown would block if the server hangs.
         writer.transport.abort()
     return replace(parse_reply(str(address), reply.decode(errors="replace")), expires_s=expires_s)

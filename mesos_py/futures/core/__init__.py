@@ -1,1 +1,1 @@
-"""The decisions of a `ClusterExecutor`, without I/O, clocks or threads."""
+"""The scheduling logic of a `ClusterExecutor`, without I/O, clocks or threads."""

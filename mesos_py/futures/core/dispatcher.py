@@ -1,7 +1,7 @@
-"""The assignment of calls to workers of one size, and the fate of a lost worker's calls.
+"""Assign function calls to workers of one size, and retry or fail the calls of lost workers.
 
-A worker runs one call at a time. Calls of a function that has proved short are sent in batches.
-If one of them turns out to be long, the worker returns the rest of its batch.
+A worker runs one call at a time. If a function's earlier calls were short, its calls are sent in
+batches. If a call in a batch runs long, the worker hands the unstarted calls back.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
-# A batch is about this much work, and at most this many calls.
+# The target run time of a batch of calls, and the maximum number of calls in a batch.
 BATCH_S: Final = 0.01
 MAX_BATCH: Final = 128
-# Limits the reruns after lost workers, so that one call cannot crash every machine in turn.
+# A call fails after losing this many workers, so that it cannot crash every machine in turn.
 MAX_LOSSES: Final = 3
-# How long a closed connection waits for the status update that explains it.
+# How long to wait, after a worker disconnects, for the status update that gives the cause.
 STATUS_WAIT_S: Final = 5.0
 _MAX_FUNCTIONS: Final = 1000
 
@@ -32,11 +32,11 @@ class Loss(Enum):
 
 @dataclass(slots=True)
 class Call:
-    """A call that has not ended.
+    """A submitted function call that is queued or running.
 
     Attributes:
         id: Increases in the order of submission.
-        function: Equal for calls that probably take equally long.
+        function: A key for the called function, used to estimate the call's duration.
         alone: Whether the call must not be part of a batch.
         started: Whether the call may have run on a worker that was lost since.
     """
@@ -75,7 +75,7 @@ class Dispatcher:
 
     @property
     def starved(self) -> bool:
-        """Whether calls wait although there is no worker."""
+        """Whether calls are queued and there are no workers."""
         return bool(self._waiting) and not self._workers
 
     def running_s(self, now_s: float) -> dict[str, float]:
@@ -90,7 +90,7 @@ class Dispatcher:
         self._waiting.pop(call_id, None)
 
     def take_waiting(self) -> list[Call]:
-        """Remove and return the calls that no worker has."""
+        """Remove and return the calls that are not assigned to a worker."""
         calls = list(self._waiting.values())
         self._waiting.clear()
         self._order.clear()
@@ -105,12 +105,12 @@ class Dispatcher:
             worker.leaving = True
 
     def disconnected(self, name: str, now_s: float) -> None:
-        """Hold a worker's calls until `lost` says why its connection closed."""
+        """Mark a worker as disconnected. It keeps its calls until `lost` gives the cause."""
         if worker := self._workers.get(name):
             worker.leaving, worker.disconnected_s = True, now_s
 
     def finished(self, name: str, call_id: int, took_s: float, now_s: float) -> bool:
-        """Record the end of a call, and return whether this outcome counts."""
+        """Record the end of a call. Return False if the call is not assigned to this worker."""
         if (call := self._take(name, call_id, now_s)) is None:
             return False
         if len(self._durations_s) > _MAX_FUNCTIONS:
@@ -122,7 +122,10 @@ class Dispatcher:
         return True
 
     def returned(self, name: str, call_id: int, now_s: float) -> bool:
-        """Requeue a call that a worker did not start, and return whether it has never started."""
+        """Requeue a call that a worker handed back unstarted.
+
+        Returns True if no earlier worker can have started the call either.
+        """
         if (call := self._take(name, call_id, now_s)) is None:
             return False
         self._durations_s.pop(call.function, None)
@@ -130,14 +133,15 @@ class Dispatcher:
         return not call.started
 
     def lost(self, name: str, loss: Loss) -> list[Call]:
-        """Remove a worker, requeue the calls that may run again, and return those that fail."""
+        """Remove a lost worker and requeue its retryable calls. Return the calls that must fail."""
         if (worker := self._workers.pop(name, None)) is None:
             return []
         failed = []
         for call in worker.calls.values():
             call.started = True
             if loss != Loss.PREEMPTED:
-                # Any call of a batch can be the cause. Running each alone shows which one is.
+                # Any call in the batch may have killed the worker. Rerun each call alone to find
+                # the culprit.
                 call.alone = True
                 call.losses += 1
             is_cause = loss == Loss.CRASHED and len(worker.calls) == 1
@@ -148,10 +152,13 @@ class Dispatcher:
         return failed
 
     def assign(self, claim: Callable[[int], bool], now_s: float) -> dict[str, list[int]]:
-        """Return a batch of call IDs for each idle worker. `claim` refuses cancelled calls."""
+        """Return a batch of call IDs for each idle worker.
+
+        `claim` is called with each ID, and returns False if that call was cancelled.
+        """
         batches = {}
         share = min(MAX_BATCH, max(1, len(self._waiting) // max(1, len(self._workers))))
-        # The oldest workers go first, so that the others reach their idle timeout.
+        # Use the oldest workers first, so that surplus workers reach their idle timeout and exit.
         for name, worker in self._workers.items():
             if not self._waiting:
                 break
@@ -185,7 +192,8 @@ class Dispatcher:
         while self._order and len(worker.calls) < limit:
             if (call := self._waiting.get(self._order[0])) is not None:
                 cost_s = self._durations_s.get(call.function, 2 * BATCH_S)
-                # After a loss, it is unknown which calls of a batch had started.
+                # Do not batch a call that must not rerun. If the worker were lost, there would be
+                # no way to tell whether the call had started.
                 if call.alone or not call.rerun:
                     cost_s = 2 * BATCH_S
                 if worker.calls and work_s + cost_s > BATCH_S:

@@ -1,4 +1,4 @@
-"""An executor pool whose members each have a port, and the timeouts of calls without a worker."""
+"""The pool of a `ClusterExecutor`'s workers, and the timeouts for calls that have no worker."""
 
 from __future__ import annotations
 
@@ -20,24 +20,27 @@ from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
 MAX_WORKERS: Final = 2000
 WARN_AFTER_S: Final = 10.0
 _WARN_EVERY_S: Final = 60.0
-# How long the master waits for a client that is suspended or cut off. A killed client's framework
-# delays drains for as long, so the long timeout applies only while much work is at stake.
+# The failover timeout: how long the master keeps the workers of a suspended or disconnected client.
+# A killed client's framework delays agent drains until this timeout expires. The long timeout is
+# therefore used only while a call has been running for over LONG_CALL_S.
 FAILOVER_S: Final = 600.0
 _LONG_FAILOVER_S: Final = 86400.0
 LONG_CALL_S: Final = 300.0
 # After a suspension, the client may take this long to learn that its framework is gone.
 _RECONNECT_S: Final = 120.0
-# Calls count as blocked after waiting this long, which exceeds a launch on free resources.
+# Calls count as blocked after waiting this long for a worker. Launching a worker on free resources
+# takes less time.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
-    # The headroom lets replacements start while lost workers still count.
+    # Allow extra members, so that replacements can start while lost workers still count towards the
+    # pool size.
     max_size=10 * MAX_WORKERS,
     # The start timeout is long, because it covers pulling the image and running the initializer.
     start_s=3600.0,
     backoff_first_s=0.25,
     backoff_cap_s=30.0,
-    # If a ready worker dies, do not count a failed start. A call is a likelier cause than the
-    # agent.
+    # If a ready worker dies, do not count a failed start. The user's function is a more likely
+    # cause than the agent.
     settled_s=0.0,
 )
 
@@ -51,7 +54,8 @@ def loss_of(status: TaskStatus) -> Loss:
     """Classify the status update that ended a worker."""
     if is_preempted(status) or is_maintenance(status):
         return Loss.PREEMPTED
-    # A worker exits normally when its connection breaks.
+    # TASK_FINISHED counts as unreachable, because a worker exits normally when it loses its
+    # connection.
     return Loss.CRASHED if is_fault(status) and status.state != TASK_FINISHED else Loss.UNREACHABLE
 
 
@@ -83,31 +87,35 @@ class CallPool(ExecutorPool):
         super().disconnected()
 
     def note_presence(self, wall_s: float) -> None:
-        """Record that the client runs. Unlike monotonic time, `wall_s` counts a machine's sleep."""
+        """Record that the client is running, and detect a long gap in contact with the master.
+
+        This uses wall-clock time, because the monotonic clock stops while the machine sleeps.
+        """
         if wall_s >= self._contact_wall_s + FAILOVER_S:
             self._absent_wall_s = wall_s
         if self._connected:
             self._contact_wall_s = wall_s
 
     def may_have_expired(self, wall_s: float) -> bool:
-        """Return whether the client was just absent for a whole failover timeout."""
+        """Return whether the client was recently out of contact for a whole failover timeout."""
         self.note_presence(wall_s)
         return wall_s < self._absent_wall_s + _RECONNECT_S
 
     def observe(self, starved: bool, now_s: float) -> None:
-        """Record whether calls wait without any worker."""
+        """Update the wait timers. `starved` is true if calls are queued and no worker exists."""
         if not starved or self._starved_since_s is None:
             self._starved_since_s = now_s if starved else None
             self._warn_at_s, self._obstacle_since_s = now_s + WARN_AFTER_S, math.inf
             self._overdue = False
             return
         self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
-        # Time the obstacle from when it was first seen, because the client may have been suspended.
+        # Start the timeout when `obstacle` first reports a problem, and not when the calls began to
+        # wait. The client may have been suspended in between.
         self._obstacle_since_s = min(self._obstacle_since_s, now_s) if self.obstacle() else math.inf
 
     @property
     def blocked(self) -> bool:
-        """Whether calls have no worker because the resources for one are in use."""
+        """Whether calls have no worker because the cluster's resources are in use."""
         return self._overdue and not self._pool and not self.obstacle()
 
     @property
@@ -138,7 +146,7 @@ class CallPool(ExecutorPool):
         return True
 
     def timed_out(self, now_s: float) -> bool:
-        """Return whether the waiting calls should fail with the `obstacle`."""
+        """Return whether `obstacle` has reported a problem for longer than `agent_timeout`."""
         return self._overdue and now_s > self._obstacle_since_s + self._agent_timeout_s
 
     def _take(self, available: Resources) -> Resources | None:
@@ -148,7 +156,8 @@ class CallPool(ExecutorPool):
         self._lacked_port = not ports
         if not ports:
             return None
-        # Rotate, so that a port that another program occupies fails only one start.
+        # Use a different port for each launch, so that a port that another program occupies causes
+        # only one failure.
         index = (self._seed + self._last) % ranges.count(ports)
         port = next(itertools.islice(ranges.numbers(ports), index, None))
         return take_any(available, self.shape.resources + Resources.of(ports=[(port, port)]))

@@ -42,7 +42,8 @@ class Message(NamedTuple):
 
 # Raises MesosPyError to reject the message.
 Handler: TypeAlias = Callable[[Message], Awaitable[None]]
-# Whether a sender, at a source address, has logged in or needs no login.
+# Takes a sender and its source address. Returns whether the sender has authenticated or does not
+# have to.
 IsTrusted: TypeAlias = Callable[[framing.Pid, str], bool]
 
 

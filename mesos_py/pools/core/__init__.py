@@ -1,1 +1,1 @@
-"""The decisions of a pool, without I/O, clocks or threads."""
+"""The scheduling logic of a worker pool, without I/O, clocks or threads."""

@@ -1,6 +1,7 @@
 """Rate-limited declaration of a framework's demand.
 
-Each change makes the master clear the framework's filters and look for victims again.
+Each change makes the master clear the framework's offer filters and look for tasks to preempt
+again.
 """
 
 from __future__ import annotations
@@ -11,26 +12,32 @@ from typing import Final
 
 from mesos_py import Need
 
-# Shorter than the master's wait before it revokes, so that outdated needs cause no revocation.
+# The minimum interval between demand updates. It is shorter than the master's delay before
+# preemption, so that outdated demand does not preempt tasks.
 DECLARE_EVERY_S: Final = 0.5
-# The interval for changes that are too small, relative to the backlog, to affect the master.
+# The update interval for changes that are small relative to the number of waiting tasks. Such
+# changes do not affect the master's decisions.
 REFRESH_EVERY_S: Final = 10.0
 _SMALL_FRACTION: Final = 0.25
-# The names of the needs that make up the backlog start with this.
+# The name prefix of each `Need` that describes waiting tasks instead of running tasks.
 WAITING: Final = "waiting"
 
 
 class DemandReporter:
-    """Passes changed needs to `send`, such as `request_resources`, at a limited rate."""
+    """A rate limiter that passes changes in demand to `send`, such as `request_resources`."""
 
     def __init__(self, send: Callable[[Sequence[Need]], None]) -> None:
         self._send = send
-        # None until the first update, which also replaces the needs of an earlier reporter.
+        # Initially None, so that the first update is always sent and replaces any demand that an
+        # earlier reporter declared.
         self._sent: Sequence[Need] | None = None
         self._next_s = self._refresh_s = 0.0
 
     def update(self, needs: Callable[[], Sequence[Need]], now_s: float) -> float | None:
-        """Send the current needs if they changed, or return when to call again if it is early."""
+        """Send the demand if it changed.
+
+        If rate-limited, return the time at which to call again.
+        """
         if now_s < self._next_s:
             return self._next_s
         if (current := needs()) == self._sent:

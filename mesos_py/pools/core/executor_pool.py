@@ -40,8 +40,8 @@ MAX_FAILED_STARTS: Final = 3
 class ExecutorSize:
     """An executor's task slots, the memory its tasks share, and its own memory overhead.
 
-    It gets one CPU per slot unless `cpus` is set. `devices` has the amounts of GPUs and custom
-    resources, by name.
+    The executor gets one CPU per slot unless `cpus` is set. `devices` has the amounts of GPUs and
+    custom resources, by name.
     """
 
     slots: int
@@ -128,14 +128,17 @@ class ExecutorPool:
             self._pool.offered(offer.agent_id.value)
 
     def request_elsewhere(self, agent_ids: frozenset[str]) -> None:
-        """Request an executor outside `agent_ids` for a retry. An empty set cancels the request."""
+        """Request an executor on an agent outside `agent_ids`, to retry a failed task there.
+
+        An empty set cancels the request.
+        """
         self._unwanted = agent_ids
 
     def set_suitable(self, agent_ids: Collection[str] | None) -> None:
-        """Set the agents that would fit an executor if they were idle, or None if unknown."""
+        """Set the agents that are large enough for an executor, or None if they are unknown."""
         self._suitable = agent_ids
-        # Once an executor has registered, failed starts are retried without limit, so a start need
-        # not wait long for a better agent.
+        # Once any executor has registered, failed launches are retried without limit. A launch then
+        # has no reason to wait long for an agent without failures.
         self._pool.suitable = None if self._joined else agent_ids
 
     @property
@@ -197,7 +200,7 @@ class ExecutorPool:
         return PoolCommands(leaving=[m.task_id for m in self._pool if m.agent_id == agent_id])
 
     def avoid(self, agent_id: str, until_s: float) -> None:
-        """Keep an agent out of the declared needs, because its offers would be declined."""
+        """Exclude an agent from the declared demand, because its offers would be declined."""
         self._pool.avoid(agent_id, until_s)
 
     def drop(self, executor_id: str, now_s: float) -> PoolCommands:
@@ -240,12 +243,13 @@ class ExecutorPool:
         return commands
 
     def needs(self, now_s: float) -> list[Need]:
-        """Return the demand to declare: the executors in use, then those that could start now."""
+        """Return the demand to declare: the executors in use, then the executors to launch now."""
         pool, needed = self._pool, max(self._needed(now_s), self._retry_target())
         if not (missing := pool.missing(needed, now_s)):
             active = [member for member in pool if member.phase <= Phase.SERVING]
             return held_needs(self.PLURAL, active[: pool.wanted(needed)], preemptible=True)
-        # Declare stopping executors too, or the master would count them as meeting the new need.
+        # Declare stopping executors too. Otherwise the master would count their resources towards
+        # the request for new executors.
         name, avoid = f"{WAITING} {self.PLURAL}", pool.avoided(now_s) | self._unwanted
         more = Need(name, self.shape.resources, missing, avoid=avoid, preemptible=True)
         return [*held_needs(self.PLURAL, pool, preemptible=True), more]
@@ -290,11 +294,11 @@ class ExecutorPool:
         return executor_id in self._pool
 
     def _needed(self, now_s: float) -> int:
-        """Return the number of executors that justify revoking other frameworks' resources."""
+        """Return the pool size for which the master may preempt other frameworks' tasks."""
         return self._wanted
 
     def _launch_target(self, now_s: float) -> int:
-        """Return the number of executors up to which offers are accepted."""
+        """Return the pool size at which the pool stops accepting offers."""
         return self._wanted
 
     def _take(self, available: Resources) -> Resources | None:

@@ -20,7 +20,8 @@ from mesos_py.scheduler.avoidance import (
     Avoidance,
 )
 
-# Members are interchangeable, so their starts count as attempts of one task.
+# The single task key for `Avoidance`. Pool members are interchangeable, so all their launches count
+# as attempts of one task.
 _START: Final = "start"
 
 
@@ -91,13 +92,14 @@ class PoolRules:
 
 
 class Pool:
-    """The members of a pool and their launch backoff.
+    """The worker tasks (members) of a pool, and their launch backoff.
 
     All times are seconds on one monotonic clock.
 
     Attributes:
-        suitable: The agents that a start waits for after a failure elsewhere. If None, it waits
-            only long enough for an idle agent to be offered.
+        suitable: The agents that are large enough for a member. After a failed launch, the next
+            launch waits for another of these agents. If None, the launch waits only long enough for
+            an idle agent to be offered.
     """
 
     def __init__(self, rules: PoolRules) -> None:
@@ -106,7 +108,8 @@ class Pool:
         self._agent_backoffs: dict[str, Backoff] = {}
         self.suitable: Collection[str] | None = None
         self._avoidance = Avoidance()
-        # Up to two agents that were offered, which is enough to know that there is an alternative.
+        # Up to two agents that have been offered. Two are enough to show that a failed launch could
+        # be retried on another agent.
         self._offered: set[str] = set()
         self._avoided_until_s: dict[str, float] = {}
         self._pool_backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
@@ -263,7 +266,7 @@ class Pool:
             self._offered.add(agent_id)
 
     def failed_agents(self, now_s: float) -> frozenset[str]:
-        """Return the agents that the next start avoids because earlier ones failed there."""
+        """Return the agents that the next launch avoids, because earlier launches failed there."""
         if self.suitable is None and len(self._offered) < 2:
             return NO_AGENTS
         return self._avoidance.avoided(_START, now_s, self.suitable)
@@ -280,11 +283,11 @@ class Pool:
         return all(member.agent_id != agent_id for member in self._members.values())
 
     def avoid(self, agent_id: str, until_s: float) -> None:
-        """List an agent whose offers the caller declines in `avoided` until the given time."""
+        """Include an agent in `avoided` until `until_s`, because the caller declines its offers."""
         self._avoided_until_s[agent_id] = until_s
 
     def avoided(self, now_s: float) -> frozenset[str]:
-        """Return the agents on which no resources should be freed for a new member."""
+        """Return the agents on which the master should not preempt tasks for a new pool member."""
         marked = self._avoided_until_s.items()
         self._avoided_until_s = {agent_id: at_s for agent_id, at_s in marked if now_s < at_s}
         found = {agent_id for agent_id, one in self._agent_backoffs.items() if now_s < one.until_s}
@@ -366,7 +369,7 @@ class Pool:
 def held_needs(
     name: str, members: Iterable[Member], *, service: bool = False, preemptible: bool = False
 ) -> list[Need]:
-    """Return the needs that running members meet. Declare them before any waiting work."""
+    """Describe running pool members as `Need` objects. Declare these before any waiting work."""
     sizes = Counter(member.size for member in members)
     return [
         Need(name, size, count, service=service, preemptible=preemptible)

@@ -81,7 +81,8 @@ _KEYS: Final = {
 # The key that names the objects in each action's rules.
 OBJECT_KEY: Final = {Action(name): key for key, names in _KEYS.items() for name in names.split()}
 
-# The actions that make an administrator. Policies written by 0.2.0 do not grant prune_images.
+# The actions that a principal needs to count as an administrator. prune_images is excluded, because
+# policies written by 0.2.0 do not grant it.
 ADMINISTRATIVE: Final = tuple(action for action in Action if action is not Action.PRUNE_IMAGES)
 
 # Actions without individual objects. Their rules take only ANY or NONE.

@@ -82,15 +82,15 @@ class Authorizer:
         return found
 
     def grants_object(self, action: Action, target: str) -> bool:
-        """Return whether a rule allows `action` on `target` by name, to any principal."""
+        """Return whether any rule explicitly lists `target` and allows `action` on it."""
         rules = self.rules.get(action, ())
         return any(rule.allows and target in (rule.objects.values or ()) for rule in rules)
 
     def is_administrator(self, principal: str) -> bool:
-        """Return whether `principal` is allowed everything, or granted everything by name.
+        """Return whether `principal` is allowed, or is explicitly granted, every admin action.
 
-        A principal that the rules name for every action is an administrator even if an earlier rule
-        denies something, such as running as root, to everyone.
+        Explicit grants count even if an earlier rule denies something to everyone, such as running
+        as root.
         """
         return all(self.allows_all(principal, action) for action in ADMINISTRATIVE) or all(
             self._grants_by_name(principal, action) for action in ADMINISTRATIVE

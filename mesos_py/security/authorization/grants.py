@@ -47,12 +47,12 @@ def role_grants(roles: Sequence[str]) -> Grants:
 
 
 def reservation_grants(principal: str, roles: Sequence[str]) -> Grants:
-    """Allow reservations and volumes in `roles`, and removing the principal's own."""
+    """Allow creating reservations and volumes in `roles`, and removing the principal's own."""
     return {Action.RESERVE_RESOURCES: roles, **volume_grants(principal, roles)}
 
 
 def volume_grants(principal: str, roles: Sequence[str]) -> Grants:
-    """Allow jobs to declare volumes in `roles`, and the principal to remove its own."""
+    """Allow jobs to declare volumes in `roles`, and the principal to remove its own volumes."""
     return {
         Action.CREATE_VOLUMES: roles,
         Action.RESIZE_VOLUMES: roles,

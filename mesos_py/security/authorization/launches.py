@@ -22,7 +22,7 @@ _HARMLESS_OPTIONS: Final = frozenset(
         *("storage-opt", "sysctl", "tmpfs", "v", "volume", "w", "workdir"),
     }
 )
-# All but nice and rtprio, with which a process can take the CPU from other tasks.
+# All ulimits except nice and rtprio. Those two let a process take CPU time from other tasks.
 _HARMLESS_ULIMITS: Final = frozenset(
     {
         *("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nofile", "nproc"),
@@ -80,7 +80,7 @@ def _option(parameter: pb.Parameter) -> str:
 
 
 def _privileged_settings(container: pb.ContainerInfo, user: str) -> Iterator[str]:
-    """Yield the fields that need run_privileged_containers in a container of `user`."""
+    """Yield the container's settings that require the run_privileged_containers permission."""
     linux = container.linux_info
     if container.docker.privileged:
         yield "docker.privileged"

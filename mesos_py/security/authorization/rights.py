@@ -14,18 +14,19 @@ from mesos_py.security.authorization.grants import Grants
 
 
 class Right(NamedTuple):
-    """An action that a principal may perform, on `objects` or on all but `excluded`."""
+    """An action that a principal may perform, and the objects to which the right applies."""
 
     action: Action
     # None means all objects.
     objects: tuple[str, ...] | None
     # Objects that a rule denies although `objects` covers them.
     excluded: tuple[str, ...]
-    # The rules that allow it.
+    # The ACL rules that grant this right.
     rules: tuple[str, ...]
 
 
-# One command consults the same few versions of a document many times, which takes seconds if large.
+# Cache parsed ACLs. One command reads the same document many times, which takes seconds for a large
+# document.
 parse_once: Final = functools.lru_cache(maxsize=4)(parse_acls)
 
 
@@ -35,7 +36,10 @@ def authorizer_of(acls: Mapping[str, Any]) -> Authorizer:
 
 
 def rights_of(acls: Mapping[str, Any], principal: str) -> dict[Action, Right]:
-    """Return everything that a valid document allows, also through ANY and `permissive`."""
+    """Return a principal's effective rights, including those from ANY rules and `permissive`.
+
+    `acls` must be a valid ACL document.
+    """
     authorizer, found = authorizer_of(acls), {}
     for action in Action:
         rules = (each for each in acls.get(action, ()) if _applies(each, principal))
@@ -64,8 +68,8 @@ def is_named(acls: Mapping[str, Any], principal: str) -> bool:
 def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None = None) -> None:
     """Remove the rights in `unwanted` from a principal, or all its rights if `unwanted` is None.
 
-    In `unwanted`, None selects the rules for ANY object. Denying rules and the rights of other
-    principals do not change.
+    If `unwanted` maps an action to None, that selects the action's rules for ANY object. Denying
+    rules and the rights of other principals do not change.
     """
     for action in Action if unwanted is None else unwanted:
         key, kept = OBJECT_KEY[action], []
@@ -90,7 +94,7 @@ def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None 
 
 
 def rules_allowing(acls: Mapping[str, Any], principal: str, grants: Grants | None) -> list[str]:
-    """Return the rules through which the principal has any of `grants`, or of all rights."""
+    """Return the rules that give the principal any right in `grants`. None means all rights."""
     authorizer, rights = authorizer_of(acls), rights_of(acls, principal)
     if grants is None:
         return list(dict.fromkeys(rule for each in rights.values() for rule in each.rules))

@@ -9,9 +9,9 @@ from mesos_py.security.caller import Caller
 def reserves_with_volume(caller: Caller) -> bool:
     """Return whether the right to create or grow a job's volume covers reserving its disk.
 
-    A volume's disk is checked against the role's quota, so jobs do not need `reserve_resources`,
-    which allows reserving any amount of any resource. In a permissive policy, however, the lack of
-    `reserve_resources` is a deliberate denial.
+    A volume's disk is checked against the role's quota, so jobs do not need `reserve_resources`.
+    That permission would allow reserving any amount of any resource. In a permissive policy,
+    however, the lack of `reserve_resources` is a deliberate denial.
     """
     return not caller.policy.authorizer.permissive
 

@@ -40,7 +40,7 @@ def now() -> datetime.datetime:
 
 
 def new_authority(lifetime: datetime.timedelta, *, has_issuers: bool = False) -> KeyPair:
-    """Create an authority with a unique name."""
+    """Create a certificate authority with a unique name."""
     name = f"{OWN_AUTHORITY} {os.urandom(4).hex()}"
     return certificates.create_authority(name, now(), lifetime, has_issuers=has_issuers)
 
@@ -64,7 +64,7 @@ def entry_of(certificate: x509.Certificate) -> tuple[str, int]:
 
 
 class CaFiles:
-    """The files of the authority, and its revocation lists in the file `crl`."""
+    """The files of the certificate authority (CA), and its revocation lists in the file `crl`."""
 
     def __init__(self, path: Path, crl: Path) -> None:
         self.path = path
@@ -74,7 +74,7 @@ class CaFiles:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Exclude other commands from the whole security directory. Reentrant."""
+        """Lock the whole security directory against other commands. Reentrant."""
         with self._thread_lock:
             if self._is_locked:
                 yield
@@ -96,25 +96,26 @@ class CaFiles:
     # --- Authorities -----------------------------------------------------------------------------
 
     def pair(self, name: str) -> KeyPair:
-        """Read OLD_FILE or NEW_FILE."""
+        """Read a CA's key and certificate during a rotation. `name` is OLD_FILE or NEW_FILE."""
         return read_pair("ca", self.path / name)
 
     def signer(self) -> KeyPair:
-        """Return the authority that signs new certificates."""
+        """Return the CA that signs new certificates."""
         state = self.state()
-        # A crash in `install` can leave the key of one authority and the certificate of the other.
+        # During a rotation, read NEW_FILE. A crash in `install` can leave key.pem from one CA and
+        # cert.pem from the other.
         if state.is_rotating and state.stage is not Stage.TRUST:
             return self.pair(NEW_FILE)
         certificate, key = (read_pem("ca", self.path / name) for name in (CERT_FILE, KEY_FILE))
         return certificates.parse_pair(str(self.path), certificate, key)
 
     def install(self, pair: KeyPair) -> None:
-        """Write the authority that signs."""
+        """Write `pair` as the CA that signs new certificates."""
         write_durably(self.path / KEY_FILE, pair.key_pem, private=True)
         write_durably(self.path / CERT_FILE, certificates.pem_of(pair.certificate))
 
     def trusted(self) -> list[KeyPair]:
-        """Return the authorities that belong in each identity's ca.pem."""
+        """Return the CAs that belong in each identity's ca.pem."""
         if self.state().stage in (Stage.TRUST, Stage.REISSUE):
             return [self.pair(OLD_FILE), self.pair(NEW_FILE)]
         return [self.signer()]
@@ -136,7 +137,10 @@ class CaFiles:
         return parse_revocations("crl", str(self._crl), read_pem("crl", self._crl))
 
     def revoke(self, revoked: Iterable[x509.Certificate], *also: KeyPair) -> None:
-        """Add to the lists of the trusted authorities and of `also`, with a new CRL number."""
+        """Revoke certificates, and increase the CRL number.
+
+        This rewrites the revocation lists of the trusted CAs and of the CAs in `also`.
+        """
         self.revoke_entries(map(entry_of, revoked), *also)
 
     def revoke_entries(self, revoked: Iterable[tuple[str, int]], *also: KeyPair) -> None:
@@ -147,7 +151,7 @@ class CaFiles:
         signers = {
             each.certificate.subject.rfc4514_string(): each for each in (*also, *self.trusted())
         }
-        # The list of a replaced authority is needed until that authority expires.
+        # Keep the revocation list of a replaced CA until that CA expires.
         expired = [
             each
             for each in current.overdue(moment.timestamp())

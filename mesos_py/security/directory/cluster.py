@@ -1,7 +1,7 @@
 """The parts of a security directory that `mesos-py setup` adds: masters, tokens and joined agents.
 
 ZooKeeper reads no revocation list and would accept every certificate of the cluster's CA. The
-ensemble therefore has its own authority, in `ca/zookeeper.pem`, which signs only for masters.
+ensemble therefore has its own CA, in `ca/zookeeper.pem`, which signs only for masters.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ _ZOOKEEPER_LIFETIME: Final = datetime.timedelta(days=36500)
 
 
 def assign_ids(hosts: Sequence[str], before: Mapping[str, int]) -> dict[str, int]:
-    """Give each master a ZooKeeper server ID, keeping those in `before`. Raises InvalidValue."""
+    """Assign each master a ZooKeeper server ID, keeping the IDs in `before`.
+
+    Raises InvalidValue.
+    """
     hosts = [checked_host("MASTER", each) for each in hosts]
     shown, new = " ".join(hosts), [each for each in hosts if each not in before]
     if len(set(hosts)) != len(hosts):
@@ -68,7 +71,10 @@ class ClusterDirectory:
 
     @classmethod
     def ensure(cls, directory: Path, master_ids: Mapping[str, int]) -> ClusterDirectory:
-        """Create the directory, or change its masters and the default master of its identities."""
+        """Create the security directory, or update its list of masters.
+
+        An update also changes the default master of the directory's identities.
+        """
         master = configs.master_at(list(master_ids))
         if not cls.exists(directory):
             Authority.create_for_admin(directory, State(master, master_ids=master_ids))
@@ -96,7 +102,7 @@ class ClusterDirectory:
             return self._token(pair, lifetime)
 
     def master_token(self, host: str, lifetime: datetime.timedelta) -> JoinToken:
-        """Create the token of one master, with a new issuer."""
+        """Create a master's join token, with a new intermediate CA for that master."""
         host = checked_host("--master", host)
         if host not in self.master_ids:
             reason = f"is not one of {', '.join(self.master_ids)}; add it with `setup cluster`"
@@ -109,7 +115,7 @@ class ClusterDirectory:
             return self._with_zookeeper(token) if len(self.master_ids) > 1 else token
 
     def revoke_agent(self, host: str) -> None:
-        """Revoke the present and future certificates of a joined agent."""
+        """Revoke all certificates of an agent that joined with a token, including renewals."""
         principal = members.principal_for(members.AGENT_PREFIX, checked_host("name", host))
         with self._ca.locked():
             number = members.current_membership(principal, self._ca.revocations().own_serials)

@@ -1,4 +1,4 @@
-"""The config files that come with the identities of daemons. No I/O."""
+"""Generate the config file in a daemon's identity directory. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.base.master_address import MASTER_PORT
 
 
 def master_at(hosts: Sequence[str]) -> str:
-    """Return the location of masters on `hosts`, or "" if there are only wildcards."""
+    """Return the --master value for masters on `hosts`, or "" if all hosts are wildcards."""
     named = dict.fromkeys(host for host in hosts if "*" not in host)
     return ",".join(str(Address(host, MASTER_PORT)) for host in named)
 

@@ -21,7 +21,7 @@ _HOST: Final = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*")
 
 
 def checked_name(name: str) -> str:
-    """Return the name of a principal. Raises InvalidValue."""
+    """Validate and return the name of a principal. Raises InvalidValue."""
     if not _NAME.fullmatch(name):
         reason = "must be 1 to 64 letters, digits or _.@+- and start with a letter or digit"
         raise InvalidValue("name", name, reason)
@@ -59,7 +59,7 @@ def checked_host(field: str, host: str) -> str:
 
 
 def check_wildcards(hosts: Sequence[str]) -> None:
-    """Raise InvalidValue for a wildcard that OpenSSL never matches."""
+    """Raise InvalidValue for a wildcard host name that OpenSSL never matches."""
     for host in hosts:
         if host.startswith("*") and not WILDCARD.fullmatch(host):
             reason = "needs two or more labels without underscores after *., as in *.example.org"

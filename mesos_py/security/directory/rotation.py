@@ -1,7 +1,7 @@
-"""Replacement of the certificate authority, in stages between which the operator copies files.
+"""Rotate the certificate authority in stages. The operator distributes files between stages.
 
-A stage is recorded before its first change and again after its last. Its steps are idempotent, so
-running it again completes it after a crash.
+The state file records when each stage starts and ends. Stages are idempotent, so a stage that
+crashed can be completed by running it again.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from mesos_py.security.tls import certificates
 
 
 class Rotated(NamedTuple):
-    """A completed stage, and the identities that must be copied again."""
+    """A completed rotation stage, and the identities that the operator must distribute again."""
 
     stage: Stage
     identities: list[str]
 
 
 def next_stage(state: State) -> Stage:
-    """Return the interrupted stage, or else the one that follows the last."""
+    """Return the stage to run: an interrupted stage, or else the next stage in order."""
     if state.stage is None:
         return Stage.TRUST
     stages = list(Stage)
@@ -38,7 +38,10 @@ def next_stage(state: State) -> Stage:
 
 
 def rotate(authority: Authority, stage: Stage | None = None) -> Rotated:
-    """Run the next stage. Naming the last one repeats it, and naming another raises Refused."""
+    """Run a stage of the CA rotation, by default the next stage.
+
+    `stage` may also repeat the latest stage. Any other stage raises Refused.
+    """
     files = authority.ca
     with files.locked():
         state = files.state()
@@ -46,7 +49,8 @@ def rotate(authority: Authority, stage: Stage | None = None) -> Rotated:
         stage = stage or due
         if stage not in (due, state.stage):
             raise Refused(f"stage: {str(stage)!r}: is out of order; the next stage is {str(due)!r}")
-        # Fail before the first change if a file is damaged.
+        # Read all issued credentials now, so that a damaged file fails the stage before it changes
+        # anything.
         authority.issued()
         if stage is due:
             if not state.is_rotating:
@@ -62,7 +66,8 @@ def rotate(authority: Authority, stage: Stage | None = None) -> Rotated:
 
 
 def _has_directory(principal: str) -> bool:
-    # Issuers and join keys exist only in tokens, which `setup token` writes again.
+    # Names with a slash belong to masters' intermediate CAs and to join keys. These exist only
+    # inside join tokens, which `setup token` regenerates.
     return "/" not in principal
 
 
@@ -73,7 +78,8 @@ def _create_authority(files: ca.CaFiles) -> None:
 
 
 def _record(files: ca.CaFiles, state: State) -> None:
-    # A rename is durable only after its directory is fsynced.
+    # Fsync the directories first, so that the stage's renames are durable before the state is
+    # saved.
     for each in (*files.path.parent.iterdir(), files.path / "issued"):
         if each.is_dir():
             _fsync(each)
@@ -101,7 +107,8 @@ def _run(authority: Authority, stage: Stage) -> None:
         files.install(files.pair(ca.NEW_FILE))
         _reissue(authority, unexpired)
     elif stage is Stage.FINISH:
-        # Revoking the authority itself also covers certificates that were signed with a stolen key.
+        # Revoke the old CA itself, to also cover unrecorded certificates that were signed with a
+        # stolen key.
         files.revoke([*unexpired, old.certificate], old)
     pem = files.trusted_pem()
     for path in authority.directory.glob(f"*/{CA_FILE}"):
@@ -120,7 +127,7 @@ def _reissue(authority: Authority, old: list[x509.Certificate]) -> None:
         if current is not None and current.issuer != found[0].issuer:
             continue
         model = current if current is not None and current in found else found[-1]
-        # A certificate cannot outlast its authority.
+        # A certificate cannot expire later than its CA.
         limit = authority.ca.signer().certificate.not_valid_after_utc - datetime.timedelta(days=1)
         lifetime = min(model.not_valid_after_utc, limit) - ca.now()
         authority.issue_certificate(name, certificates.hosts_of(model), lifetime)

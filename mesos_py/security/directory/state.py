@@ -1,6 +1,7 @@
-"""`ca/state.json`, which has the version of the directory. Version 1 lacks the file.
+"""Read and write `ca/state.json`, which records the security directory's format version.
 
-Version 3 adds `master_ids`, and is written only for a directory from `setup cluster`.
+Version 1 directories lack the file. Version 3 adds `master_ids`, and is written only for a
+directory from `setup cluster`.
 """
 
 from __future__ import annotations
@@ -33,13 +34,13 @@ class Stage(StrEnum):
 
 
 class State(NamedTuple):
-    """What the certificates and the policy do not record."""
+    """The state of a security directory, apart from its certificates and its policy."""
 
-    # The location of the masters, for new identities.
+    # The default master address for new identities.
     master: str = ""
     # The principals that have had a credential revoked. A revoked token leaves no other trace.
     revoked: tuple[str, ...] = ()
-    # The last stage of a rotation that was started, and whether it ran to its end.
+    # The most recently started stage of a CA rotation, and whether that stage finished.
     stage: Stage | None = None
     complete: bool = True
     # The ZooKeeper server ID of each master's host. Empty in a directory from `security init`.
@@ -51,7 +52,7 @@ class State(NamedTuple):
 
 
 def read_state(path: Path) -> State:
-    """Read the file, if it exists. Raises InvalidValue."""
+    """Read `state.json`, or return the default state if it is missing. Raises InvalidValue."""
     if not path.exists():
         return State()
     source = str(path)
@@ -81,7 +82,7 @@ def parse_master_ids(field: str, value: object) -> dict[str, int]:
 
 
 def write_state(path: Path, state: State) -> None:
-    """Replace the file atomically."""
+    """Replace `state.json` atomically."""
     content = {FORMAT_KEY: FORMAT, **state._asdict()}
     if not state.master_ids:
         del content["master_ids"]

@@ -24,7 +24,7 @@ _MAX_REPLY_BYTES: Final = 16 * 1024 * 1024
 
 
 class Reply(NamedTuple):
-    """A certificate chain, and what else an agent needs in order to start."""
+    """A master's reply to an agent: a certificate chain and the settings needed for start-up."""
 
     chain: str
     ca: str
@@ -90,7 +90,10 @@ def _ask(master: Address, context: ssl.SSLContext, body: bytes) -> Reply:
 
 
 def _require_usable(reply: Reply, trust: TrustStore) -> None:
-    """Keep a master with a wrong clock or CA from replacing a certificate that still works."""
+    """Raise Unavailable if a new certificate is untrusted or outside its validity period.
+
+    Otherwise a master with a wrong clock or CA could replace a certificate that still works.
+    """
     chain = x509.load_pem_x509_certificates(reply.chain.encode())
     if trust.path(chain) is None:
         raise Unavailable("the new certificate is from a CA that this host does not trust")

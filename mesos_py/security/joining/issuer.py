@@ -26,7 +26,7 @@ _NEW_TOKEN: Final = "write a new token with `mesos-py setup token`"
 
 
 class Approval(NamedTuple):
-    """The certificate that a request may have."""
+    """An approved certificate request, with the principal for which to issue the certificate."""
 
     principal: str
     membership: int
@@ -37,7 +37,7 @@ class Approval(NamedTuple):
 
 @dataclass(frozen=True)
 class Issuer:
-    """A master's issuer, with the trust and revocations that are in force at the time `now`."""
+    """A master's intermediate CA, with the trusted CAs and revocations at the time `now`."""
 
     pair: KeyPair
     masters: Sequence[str]
@@ -47,13 +47,14 @@ class Issuer:
     now: datetime.datetime
 
     def approve(self, request: Request) -> Approval:
-        """Decide on an agent's request to join or to renew. Raises Refused."""
+        """Approve an agent's request for a first or a renewed certificate, or raise Refused."""
         path = self.trust.path(request.credential)
         if path is None:
             raise Unauthenticated("the token or certificate is not from this cluster's CA")
         self._require_not_revoked(path)
         principal = members.principal_for(members.AGENT_PREFIX, request.host)
-        # Only the root signs the credentials for joining, so that an issuer cannot create any.
+        # Accept a join credential only if the root CA signed it directly, so that a master's
+        # intermediate CA cannot create join tokens.
         if len(path) == 2:
             return self._approve_join(request, principal)
         return self._approve_renewal(request, principal)
@@ -65,7 +66,10 @@ class Issuer:
         host: str,
         membership: int | None = None,
     ) -> bytes:
-        """Return the PEM chain for a daemon. Raises Unavailable if no peer would accept it."""
+        """Issue a daemon's certificate and return its PEM chain.
+
+        Raises Unavailable if peers would reject this master's intermediate CA.
+        """
         own = self.pair.certificate
         if entry_of(own) in self.revocations.entries or self.trust.path([own]) is None:
             raise Unavailable("this master's issuer was revoked or is not trusted")
@@ -85,7 +89,8 @@ class Issuer:
 
     def _approve_join(self, request: Request, principal: str) -> Approval:
         name = certificates.common_name(request.credential[0])
-        # An agent on a master's host proves its right to that name with the master's issuer.
+        # An agent on a master's host may join under that host's name by signing with the master's
+        # intermediate CA.
         is_on_master = name == members.principal_for(members.ISSUER_PREFIX, request.host)
         if not is_on_master and name not in (members.JOIN, members.REPLACE):
             raise Unauthenticated(f"the certificate of {name!r} is not a join token")

@@ -29,21 +29,22 @@ _MAX_RETRY_S: Final = 600.0
 
 def is_due(certificate: x509.Certificate, moment: datetime.datetime) -> bool:
     """Return whether a certificate should be renewed, which is after 40 to 50% of its lifetime."""
-    # The random serial number spreads the renewals of agents that joined together.
+    # Use the random serial number as jitter, so that agents that joined together do not renew
+    # together.
     share_left = 0.5 + certificate.serial_number % 10_000 / 100_000
     due = certificate.not_valid_after_utc - certificates.lifetime_of(certificate) * share_left
     return not certificate.not_valid_before_utc <= moment < due
 
 
 class Renewal:
-    """The certificate file of a daemon, and the blocking function that obtains its next chain."""
+    """The renewal of a daemon's certificate file. `obtain` blocks and returns a new PEM chain."""
 
     def __init__(self, path: Path, obtain: Callable[[], bytes]) -> None:
         self._path = path
         self._obtain = obtain
 
     def renew(self) -> str:
-        """Replace the certificate. Log and return the reason for a failure, or return ""."""
+        """Replace the certificate. Return "" on success, or else log and return the error."""
         try:
             write_durably(self._path, self._obtain())
         except (MesosPyError, OSError) as error:
@@ -53,7 +54,10 @@ class Renewal:
         return ""
 
     def renew_if_unusable(self) -> None:
-        """Replace a certificate with which the daemon could not start, as after a long outage."""
+        """Renew the certificate if it is missing, damaged or outside its validity period.
+
+        The daemon could not start with such a certificate, for example after a long outage.
+        """
         try:
             found = read_certificate(self._path)
         except InvalidValue:
@@ -62,7 +66,7 @@ class Renewal:
             self.renew()
 
     async def run(self, guard: Guard) -> None:
-        """Renew the guard's certificate whenever a renewal is due, until cancelled."""
+        """Renew the daemon's certificate whenever a renewal is due, until cancelled."""
         assert guard.tls is not None
         delay_s = _POLL_S
         while True:

@@ -1,8 +1,8 @@
 """An agent's request for a certificate. No I/O.
 
-The request proves its right with a signature instead of a TLS login, because TLS would turn away an
-agent whose certificate expired while the host was off. A replayed request gains nothing: the answer
-is a certificate for a key that only the original sender has.
+The request is authenticated by a signature instead of a TLS client certificate, because TLS would
+reject an agent whose certificate expired while the host was off. A replayed request gains nothing:
+the answer is a certificate for a key that only the original sender has.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class Request(NamedTuple):
 
     host: str
     key: ec.EllipticCurvePublicKey
-    # The certificate chain of the key that signed the request. Its trust is not yet checked.
+    # The certificate chain of the key that signed the request. The chain has not yet been verified
+    # against the trusted CAs.
     credential: Sequence[x509.Certificate]
 
 
@@ -64,7 +65,7 @@ def verify(body: bytes) -> Request:
 
 
 def _signed_part(host: str, key: str) -> bytes:
-    # The path keeps a signature that was made for another purpose from being valid here.
+    # Sign the URL path too, so that a signature made for another purpose is not valid here.
     return json.dumps([PATH, host, key]).encode()
 
 

@@ -29,12 +29,13 @@ _TEXT: Final = re.compile(rf"{PREFIX}(\d{{1,6}})\.(.*)")
 
 @dataclass(frozen=True, kw_only=True)
 class JoinToken:
-    """The contents of a token. Keys and certificates are in PEM form."""
+    """The contents of a join token. Keys and certificates are in PEM form."""
 
     # The ZooKeeper server ID of each master's host.
     master_ids: Mapping[str, int]
     ca: str
-    # The key and certificate that request an agent's certificate, or a master's issuer.
+    # A key and its certificate. An agent signs its certificate request with them. In a master's
+    # token, they are the master's intermediate CA.
     credential: str = field(repr=False)
     created_s: float
     expires_s: float
@@ -47,7 +48,7 @@ class JoinToken:
 
     @property
     def expiry(self) -> str:
-        """The end of the token's validity, for messages."""
+        """The token's expiry time, formatted for messages."""
         return f"{datetime.datetime.fromtimestamp(self.expires_s, datetime.UTC):%Y-%m-%d %H:%M} UTC"
 
     def encode(self) -> str:
@@ -57,7 +58,10 @@ class JoinToken:
 
 
 def parse_token(text: str, source: str) -> JoinToken:
-    """Parse a token, which may be quoted or wrapped. Raises InvalidValue, without the text."""
+    """Parse a join token, which may be quoted or line-wrapped.
+
+    Raises InvalidValue, whose message never includes the secret token.
+    """
     found = _TEXT.fullmatch("".join(text.split()).strip("\"'"))
     if found is None:
         reason = f"is not a join token, which starts with {PREFIX}" if text.strip() else "is empty"

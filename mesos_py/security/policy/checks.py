@@ -1,4 +1,4 @@
-"""The checks that a valid policy must pass before it replaces the one in force. No I/O."""
+"""The checks that a new security policy must pass before it replaces the current policy. No I/O."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from mesos_py.security.tls.revocation import Revocations
 
 
 def require_administrator(authorizer: Authorizer, author: str | None) -> None:
-    """Raise InvalidValue if no administrator remains, or if `author` is no longer one.
+    """Raise InvalidValue if no administrator remains, or if `author` would lose that status.
 
-    The leader does not know who holds a certificate, so only the author is known to have a login.
+    The leader does not know who holds a certificate, so the author is the only principal that is
+    known to be able to authenticate.
     """
     if not authorizer.has_administrator():
         reason = "would lock out every administrator: no principal is allowed every action"
@@ -22,15 +23,16 @@ def require_administrator(authorizer: Authorizer, author: str | None) -> None:
 
 
 def lockout(author: str | None, why: str) -> InvalidValue:
-    """Build the error for a policy that its own author could not replace."""
+    """Build the error for a policy that would lock out the administrator who applies it."""
     reason = f"would be locked out; apply as an administrator who remains ({why})"
     return InvalidValue("principal", author or "", reason)
 
 
 def is_of_replaced_directory(applied: Revocations, files: Revocations) -> bool:
-    """Return whether a server's files come from a later `security init` than the policy.
+    """Return whether a server's files come from a newer security directory than the policy.
 
-    A CA rotation does not count, because it keeps the revocation list of the old authority.
+    That happens when `security init` is run again. A CA rotation does not count, because it keeps
+    the old CA's revocation list.
     """
     lists = (*applied.lists, *files.lists)
     return (
@@ -41,7 +43,7 @@ def is_of_replaced_directory(applied: Revocations, files: Revocations) -> bool:
 
 
 def require_current(new: Revocations, in_force: Revocations, trusted: Collection[str]) -> None:
-    """Raise Conflict if `new` is an outdated copy, which would restore revoked credentials."""
+    """Raise Conflict if the `new` revocation lists are outdated and would undo a revocation."""
     for issuer, old in in_force.latest.items():
         found = new.latest.get(issuer)
         if found is None:

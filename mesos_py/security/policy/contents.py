@@ -1,4 +1,4 @@
-"""The texts of a security policy, and their stored and parsed forms. No I/O."""
+"""Convert a security policy between its text, stored and parsed forms. No I/O."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ class PolicyText(NamedTuple):
 
     @classmethod
     def of(cls, acls: str, tokens: str, crl: str) -> PolicyText:
-        """Normalize what editors and copies change, so that equal policies compare equal."""
-        # `openssl crl -text` puts a description before each list.
+        """Build a policy with normalized whitespace and PEM layout, so that copies are equal."""
+        # Keep only the PEM blocks, because `openssl crl -text` puts a description before each CRL.
         bodies = _PEM_BODY.findall(crl)
         if bodies and len(bodies) == crl.count("-----BEGIN"):
             crl = "\n".join(map(_wrapped, bodies))
@@ -42,7 +42,7 @@ class PolicyText(NamedTuple):
 
     @property
     def digests(self) -> dict[str, str]:
-        """The digest of each part, by its name."""
+        """The digests of the ACLs, the tokens and the CRLs, by field name."""
         return {name: _digest(text) for name, text in self._asdict().items()}
 
     @property
@@ -71,7 +71,7 @@ def parse(text: PolicyText, parse_lists: Callable[[str, str, bytes], Revocations
 
 
 def pack(text: PolicyText) -> sec.Revision:
-    """Build a revision without a version. Raises TooLarge."""
+    """Compress a policy into a `Revision` whose version is not set yet. Raises TooLarge."""
     data = sec.Policy(acls=text.acls, tokens=text.tokens, crl=text.crl).SerializeToString()
     _require_size(len(data), MAX_BYTES, "")
     packed = zlib.compress(data)
@@ -80,7 +80,7 @@ def pack(text: PolicyText) -> sec.Revision:
 
 
 def unpack(revision: sec.Revision) -> PolicyText:
-    """Return the texts of a revision. Raises InvalidValue if it is damaged."""
+    """Decompress the policy in a `Revision`. Raises InvalidValue if the data is damaged."""
     try:
         policy = sec.Policy.FromString(zlib.decompressobj().decompress(revision.packed, MAX_BYTES))
     except (zlib.error, DecodeError):

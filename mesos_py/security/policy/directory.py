@@ -1,7 +1,8 @@
-"""The policy files of a security directory, and the record of the contents that they have had.
+"""The policy files of a security directory, and the history of their contents.
 
-A directory may replace the cluster's policy only if it has had that policy itself. Otherwise an old
-or diverged copy would undo revocations and other changes.
+A directory may replace the cluster's current policy only if that policy is in the directory's
+history. Otherwise an old or diverged copy of the directory would undo revocations and other
+changes.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class PolicyDirectory:
         self._history = directory / HISTORY_FILE
 
     def read(self, *, validate: bool = True) -> PolicyText:
-        """Read the files, of which only the ACLs are required."""
+        """Read the policy files. Only the ACL file must exist."""
         texts = dict.fromkeys(POLICY_FILES, "")
         for part, path in self._paths.items():
             if part == "acls" or os.path.lexists(path):
@@ -53,7 +54,7 @@ class PolicyDirectory:
         return PolicyText.of(**texts)
 
     def replace(self, text: PolicyText) -> list[Path]:
-        """Write the parts that differ, and return the backups of the files that they replace."""
+        """Write the policy files that differ from `text`. Return the old files' backup paths."""
         if not self._paths["acls"].parent.is_dir():
             raise InvalidValue("directory", str(self._history.parent), f"has no {POLICY_DIR}/")
         backups = []
@@ -72,7 +73,10 @@ class PolicyDirectory:
         return backups
 
     def remember(self, text: PolicyText) -> None:
-        """Record that the files have had this content. A failure only makes `apply` stricter."""
+        """Add a policy's digests to the directory's history.
+
+        Errors are ignored, because a missing entry only makes `security apply` stricter.
+        """
         with contextlib.suppress(InvalidValue, OSError):
             known = self._known()
             if new := [each for each in text.digests.values() if each not in known]:
@@ -81,7 +85,7 @@ class PolicyDirectory:
 
     @contextlib.contextmanager
     def recording(self) -> Iterator[None]:
-        """Remember the contents before and after the block, if it changes them."""
+        """If the block changes the policy files, add their old and new contents to the history."""
         before = self._read_if_possible()
         try:
             yield
@@ -97,7 +101,7 @@ class PolicyDirectory:
             return PolicyText()
 
     def unknown_parts(self, in_force: PolicyText, own: PolicyText) -> list[str]:
-        """Return the parts of the policy in force that these files have never had."""
+        """Return the files of the cluster's policy whose content this directory has never had."""
         known = {*self._known(), *own.digests.values(), *PolicyText().digests.values()}
         return [part for part, digest in in_force.digests.items() if digest not in known]
 

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class PolicyFiles:
-    """The policy that the flags name. Creating it raises InvalidValue."""
+    """The local policy files that a server's flags name. The constructor raises InvalidValue."""
 
     def __init__(self, flags: SecurityFlags, tls: ServerTls | None) -> None:
         self._tls = tls
@@ -29,7 +29,8 @@ class PolicyFiles:
         self._lists: Reloadable[Revocations] | None = None
         if (path := flags.tls_crl_file) is not None:
             field = "tls-crl-file"
-            # The lists are verified again when the authorities change.
+            # Watch the CA file too, so that the revocation lists are verified again when the CAs
+            # change.
             self._lists = Reloadable(
                 field,
                 (path, flags.tls_ca_file),
@@ -56,7 +57,10 @@ class PolicyFiles:
         return {each.subject.rfc4514_string() for each in authorities}
 
     def rules(self, applied: Rules | None) -> Rules:
-        """Return the files' rules, or the `applied` ones with the files' revocations added."""
+        """Return the rules to enforce: the cluster's `applied` policy, or else the local files.
+
+        Local certificate revocations apply in both cases.
+        """
         own = self._lists.value if self._lists else Revocations()
         if applied is not None:
             lists = (*own.lists, *applied.revocations.lists)
@@ -65,7 +69,7 @@ class PolicyFiles:
         return Rules(authorizer, self._tokens.value[1] if self._tokens else {}, own)
 
     def parse_revocations(self, field: str, source: str, pem: bytes) -> Revocations:
-        """Parse PEM lists, and verify those of the authorities that this server knows.
+        """Parse PEM revocation lists, and verify each list whose CA this server knows.
 
         Raises InvalidValue.
         """
@@ -77,7 +81,7 @@ class PolicyFiles:
 def _load(
     name: str, given: object, parse: Callable[[str, str], T]
 ) -> Reloadable[tuple[str, T]] | None:
-    """Load a JSON setting, if it is given, and keep its text."""
+    """Load a JSON setting as a reloadable (text, parsed value) pair. Return None if it is unset."""
     if not given:
         return None
     return json_setting(name, str(given), lambda text, source: (text, parse(text, source)))

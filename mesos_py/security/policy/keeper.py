@@ -31,21 +31,21 @@ FORMAT: Final = 1
 
 
 class PolicyKeeper:
-    """The link between a guard and the leader's revisions. Use it on the event loop.
+    """An installer of the leader's policy revisions in a daemon's `Guard`. Use on the event loop.
 
-    A guard without ACLs ignores revisions, because its callers may have no login.
+    A daemon without ACLs ignores revisions, because its clients may have no credentials.
     """
 
     def __init__(self, guard: Guard, work_dir: Path | None = None) -> None:
-        """Enforce the cached revision, if any. Raises InvalidValue for a newer cache format."""
+        """Enforce the cached policy, if any. Raises InvalidValue for a newer cache format."""
         self.guard = guard
         self.enabled = bool(guard.files.text.acls)
         self._cache = None if work_dir is None else work_dir / CACHE_NAME
         self.revision = sec.Revision()
         self.text = PolicyText()
         self._lists = Revocations()
-        # For each policy file, its digest when it last matched the revision or was superseded by
-        # it.
+        # The baseline for detecting local edits: each policy file's digest when the file last
+        # matched the cluster's policy, or was superseded by that policy.
         self._seen: dict[str, str] = {}
         self._failure = self._rejection = self._problem = ""
         self._status = sec.Status()
@@ -63,7 +63,10 @@ class PolicyKeeper:
         return self._status
 
     def install(self, revision: sec.Revision) -> None:
-        """Enforce a revision, or the files if its version is 0. A failure shows in `status`."""
+        """Enforce a policy revision, or the local files if the revision's version is 0.
+
+        A failure is reported in `status`.
+        """
         if not self.enabled or revision == self.revision:
             return
         try:
@@ -77,26 +80,26 @@ class PolicyKeeper:
         self._changed()
 
     def edited(self) -> list[str]:
-        """Return the policy files that were edited after the revision, and now differ from it."""
+        """Return the local policy files with edits that the cluster's policy does not include."""
         if not self.revision.version:
             return []
         files = self.guard.files.text.digests
         return [name for name, digest in files.items() if digest != self._seen.get(name)]
 
     def is_based_on_revision(self, part: str) -> bool:
-        """Return whether a file matched the revision before it was edited."""
+        """Return whether a local policy file matched the cluster's policy before it was edited."""
         return self._seen.get(part) == self.text.digests[part]
 
     @property
     def is_foreign(self) -> bool:
-        """Whether the revision is from a security directory that this daemon no longer uses."""
+        """Whether the applied policy is from a security directory that has been replaced."""
         files = self.guard.files
         is_trusted = not files.authority_names.isdisjoint(self._lists.latest)
         own = files.rules(None).revocations
         return not is_trusted and checks.is_of_replaced_directory(self._lists, own)
 
     def reject_edits(self, why: str) -> None:
-        """Record why the leader does not apply its edited files."""
+        """Record why the leader refuses to apply the edits to its local policy files."""
         self._rejection = why
         self._update_status()
         self.guard.report_policy_problem(self._problem)
@@ -131,7 +134,8 @@ class PolicyKeeper:
                 self._seen.update(matching)
                 self._save()
         problem = self._failure
-        # The daemon's own revocation lists always apply as well.
+        # An edited CRL file is normally not reported, because local revocation lists apply in
+        # addition to the cluster's policy.
         ignored = [name for name in self.edited() if name != "crl" or self._rejection]
         if ignored and not problem:
             why = self._rejection or "run `mesos-py security apply`"

@@ -28,7 +28,7 @@ from mesos_py.security.tls.revocation import parse_revocations
 _SKEW: Final = datetime.timedelta(hours=1)
 _BEGIN: Final = b"-----BEGIN CERTIFICATE-----"
 _ISSUER_MARK: Final = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, ISSUER_UNIT)
-# id-kp-cmcRA (RFC 6402): the key signs certificate requests.
+# The extended key usage of join keys: id-kp-cmcRA (RFC 6402), for signing certificate requests.
 _JOIN_USAGE: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.3.28")
 
 
@@ -71,14 +71,14 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 def create_authority(
     name: str, now: datetime.datetime, lifetime: datetime.timedelta, *, has_issuers: bool = False
 ) -> KeyPair:
-    """Create a self-signed certificate authority, which may have one level of issuers below it."""
+    """Create a self-signed CA. With `has_issuers`, it may sign one level of intermediate CAs."""
     key = new_key()
     builder = _builder(_name(name), key.public_key(), now, lifetime, int(has_issuers))
     return KeyPair(builder.issuer_name(_name(name)).sign(key, hashes.SHA256()), key)
 
 
 def create_issuer(authority: KeyPair, name: str, now: datetime.datetime) -> KeyPair:
-    """Create a master's issuer, which is valid for as long as the authority."""
+    """Create a master's intermediate CA, which expires together with `authority`."""
     key, lifetime = new_key(), authority.certificate.not_valid_after_utc - now
     builder = _builder(_name(name, _ISSUER_MARK), key.public_key(), now, lifetime, 0)
     return KeyPair(_signed(builder, authority), key)
@@ -87,7 +87,7 @@ def create_issuer(authority: KeyPair, name: str, now: datetime.datetime) -> KeyP
 def create_join_key(
     authority: KeyPair, name: str, now: datetime.datetime, lifetime: datetime.timedelta
 ) -> KeyPair:
-    """Create the key of a join token. TLS rejects its certificate, so the key cannot log in."""
+    """Create the key pair of a join token. Its certificate is not valid for TLS authentication."""
     key, usage = new_key(), x509.ExtendedKeyUsage([_JOIN_USAGE])
     builder = _builder(_name(name), key.public_key(), now, lifetime)
     return KeyPair(_signed(builder.add_extension(usage, critical=True), authority), key)
@@ -129,9 +129,9 @@ def certify(
 def revocation_list(
     authority: KeyPair, serials: Iterable[int], now: datetime.datetime, number: int = 1
 ) -> x509.CertificateRevocationList:
-    """Sign a list of revoked serial numbers that is valid for as long as the authority.
+    """Sign a certificate revocation list (CRL) that stays valid until the CA expires.
 
-    `number` must be greater than that of the authority's previous list.
+    `number` must be greater than the number of the CA's previous CRL.
     """
     entries = [
         x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(now).build()
@@ -225,7 +225,7 @@ def parse_certificates(field: str, source: str, pem: bytes) -> list[x509.Certifi
 
 
 def parse_bundle(field: str, source: str, pem: bytes) -> list[x509.Certificate]:
-    """Like `parse_certificates`, but skip those that only OpenSSL's laxer parser accepts."""
+    """Parse a CA bundle, skipping certificates that only OpenSSL's more lenient parser accepts."""
     found = []
     for block in pem.split(_BEGIN)[1:]:
         with contextlib.suppress(InvalidValue):
@@ -251,12 +251,15 @@ def parse_key(source: str, key_pem: bytes) -> ec.EllipticCurvePrivateKey:
 
 
 def is_daemon_issuer(name: x509.Name) -> bool:
-    """Return whether a subject or issuer name is that of a master's issuer."""
+    """Return whether an X.509 name belongs to a master's intermediate CA."""
     return _ISSUER_MARK in name
 
 
 def membership_of(certificate: x509.Certificate) -> int | None:
-    """Return the membership number of a joined agent, or None. Raises ValueError."""
+    """Return the number that all certificates of a joined agent share; see `joining.members`.
+
+    Returns None for other certificates. Raises ValueError.
+    """
     if not is_daemon_issuer(certificate.issuer):
         return None
     found = certificate.subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)
@@ -264,7 +267,7 @@ def membership_of(certificate: x509.Certificate) -> int | None:
 
 
 def lifetime_of(certificate: x509.Certificate) -> datetime.timedelta:
-    """Return the lifetime with which this module issued a certificate."""
+    """Return a certificate's lifetime, excluding the backdating that allows for clock skew."""
     return certificate.not_valid_after_utc - certificate.not_valid_before_utc - _SKEW
 
 
@@ -335,7 +338,10 @@ def key_type(certificate: x509.Certificate) -> str:
 
 @functools.lru_cache(maxsize=1024)
 def parse_peer(encoded: bytes) -> PeerCertificate:
-    """Read a verified PEM or DER certificate, without its path. Servers use `TrustStore.peer`."""
+    """Parse a verified PEM or DER certificate, without building its certification path.
+
+    Servers use `TrustStore.peer` instead.
+    """
     is_pem = encoded.startswith(b"-----")
     load = x509.load_pem_x509_certificate if is_pem else x509.load_der_x509_certificate
     certificate = load(encoded)

@@ -1,7 +1,8 @@
-"""Certification paths: the authorities on which a certificate depends.
+"""Build certification paths, which lead from a certificate to a trusted CA.
 
-A handshake verifies a path once, but grpcio and resumed sessions do not report which one, and a
-connection can outlast it. So the path is rebuilt from the certificates that the peer sent.
+A TLS handshake verifies a path once, but grpcio and resumed sessions do not report that path. A
+connection can also stay open after a certificate in the path becomes invalid. This module therefore
+rebuilds the path from the certificates that the peer sent.
 """
 
 from __future__ import annotations
@@ -22,21 +23,21 @@ from mesos_py.security.caller import PathEntry
 from mesos_py.security.joining import members
 from mesos_py.security.tls import certificates
 
-# Bounds the signature checks that one client can cause.
+# The maximum chain length, which limits the signature checks that one client can cause.
 MAX_CHAIN: Final = 10
 _CACHED_PEERS: Final = 4096
 _CACHED_AUTHORITIES: Final = 256
 
 
 class _ReadChain(bytes):
-    """A client's encoded chain, with the result of reading it under `authorities`."""
+    """A client's encoded certificate chain, with its cached verification against `authorities`."""
 
     authorities: tuple[x509.Certificate, ...]
     peer: PeerCertificate
 
 
 class TrustStore:
-    """The trusted authorities. Each is a trust anchor, whether or not it is self-signed."""
+    """The trusted CAs. Each CA is a trust anchor, whether or not it is self-signed."""
 
     def __init__(self, authorities: Iterable[x509.Certificate]) -> None:
         self.authorities = tuple(authorities)
@@ -49,29 +50,34 @@ class TrustStore:
         return self._cached_peer(encoded)
 
     def read_ahead(self, encoded: bytes) -> bytes:
-        """Return a copy of `encoded` that keeps the result of `peer`, outside the cache."""
+        """Verify a chain in advance, and return a copy of `encoded` that carries the result.
+
+        Unlike an entry in the LRU cache, that result cannot be evicted.
+        """
         chain = _ReadChain(encoded)
         try:
             chain.authorities, chain.peer = self.authorities, self.peer(encoded)
         except Unauthenticated:
-            return encoded  # Each login reports the error.
+            return encoded  # `peer` raises the error again when the client authenticates.
         return chain
 
     @functools.cached_property
     def keys(self) -> frozenset[bytes]:
-        """The `PathEntry.key` of each authority."""
+        """A digest of the subject and public key (`PathEntry.key`) of each trusted CA."""
         return frozenset(map(_key_of, self.authorities))
 
     def path(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate] | None:
-        """Return the path from `chain[0]` to its topmost trusted authority, or None."""
-        # Of a renewed authority's certificates, prefer a trusted one, and then the latest.
+        """Return the certification path from `chain[0]` to its topmost trusted CA, or None."""
+        # A renewed CA has several certificates. Prefer a trusted certificate, and then the latest
+        # expiry.
         unused = [*_latest_first(self.authorities), *_latest_first(filter(_is_ca, chain[1:]))]
         paths = collections.deque([[chain[0]]])
         found = None
         while paths:
             path = paths.popleft()
             if path[-1] in self.authorities:
-                # Continue upwards, because a trusted intermediate can be revoked as well.
+                # Continue towards the root, because a trusted intermediate CA can itself be
+                # revoked.
                 found = path
                 paths.clear()
                 if _is_authority_issued_by(path[-1], path[-1]):
@@ -107,21 +113,25 @@ def _entry_of(certificate: x509.Certificate) -> PathEntry:
     return PathEntry(issuer, certificate.serial_number, _key_of(certificate))
 
 
-# Thousands of clients share a few authorities. These results depend only on the certificates'
-# content, so a change of trust or a revocation does not outdate them.
+# Cache these results, because thousands of clients share a few CAs. The results depend only on
+# certificate contents, so trust changes and revocations do not invalidate them.
 _entry_of_authority: Final = functools.lru_cache(_CACHED_AUTHORITIES)(_entry_of)
 _is_authority_issued_by: Final = functools.lru_cache(_CACHED_AUTHORITIES)(certificates.is_issued_by)
 
 
 def _require_within_issuer_rights(principal: str, path: Sequence[x509.Certificate]) -> None:
-    """Keep a stolen issuer from creating users. X.509 cannot constrain a part of a common name."""
+    """Raise Unauthenticated if a master's intermediate CA has signed for a non-daemon principal.
+
+    This keeps a stolen intermediate CA from creating users. X.509 name constraints cannot do so,
+    because they cannot match part of a common name.
+    """
     is_from_master = any(certificates.is_daemon_issuer(each.issuer) for each in path)
     if is_from_master and not members.is_daemon(principal):
         raise Unauthenticated(f"a master's issuer cannot sign for the principal {principal!r}")
 
 
 def expiry_s(path: Iterable[x509.Certificate]) -> float:
-    """Return the Unix time at which the first certificate of a path expires."""
+    """Return the earliest expiry among the certificates of a path, as a Unix time."""
     return min(each.not_valid_after_utc for each in path).timestamp()
 
 
@@ -137,7 +147,7 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 
 def _key_of(certificate: x509.Certificate) -> bytes:
-    """Hash the subject and public key, which stay the same when an authority is renewed."""
+    """Hash the subject and public key, which stay the same when a CA is renewed."""
     try:
         content = certificate.subject.public_bytes() + certificate.public_key().public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 CA_FIELD: Final = "tls-ca-file"
 CERT_FIELD: Final = "tls-cert-file"
 KEY_FIELD: Final = "tls-key-file"
-# OpenSSL matches a wildcard only above two or more labels, and never with an underscore.
+# OpenSSL matches a wildcard name only if two or more labels follow the "*", and none has an
+# underscore.
 WILDCARD: Final = re.compile(r"\*(\.[A-Za-z0-9-]+){2,}")
 _WEAK: Final = {
     "EE_KEY_TOO_SMALL": "has a key that is too small; RSA needs at least 2048 bits",
@@ -47,11 +48,11 @@ def read_pem(field: str, path: Path) -> bytes:
 
 
 def new_context(protocol: ssl._SSLMethod) -> ssl.SSLContext:
-    """Create a context without certificates, with the settings of all connections."""
+    """Create an SSL context with the settings that all connections share, but no certificates."""
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
-    # Lets an intermediate authority be trusted without its root, as in grpcio.
+    # Allow trusting an intermediate CA without its root, as grpcio does.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     # Otherwise a client certificate whose principal looks like a host name could match.
     context.hostname_checks_common_name = False
@@ -83,7 +84,7 @@ class Tls:
         path = self.trust.path(self.chain) if self.chain else None
         self._require_current([*latest, *(path or self.chain[:1])])
         needed = path or [*latest, *self.chain]
-        # When the certificate or an authority above it expires.
+        # The earliest expiry time of the certificate and the CAs in its chain.
         self.expires_s = chains.expiry_s(needed) if needed else float("inf")
         # Verifies the server's certificate and host name.
         self.client_context = self._context(ssl.PROTOCOL_TLS_CLIENT)
@@ -122,7 +123,7 @@ class Tls:
 
     @functools.cached_property
     def _grpc_authorities(self) -> bytes | None:
-        # By default, grpcio trusts the authorities in its wheel instead of the system's.
+        # Pass the system's CAs explicitly, because grpcio defaults to the CAs bundled in its wheel.
         return self.ca or _system_authorities() or None
 
     def _require_current(self, needed: list[x509.Certificate]) -> None:
@@ -164,7 +165,7 @@ class Tls:
 
 
 def _system_authorities() -> bytes:
-    """Read the authorities that `ssl` trusts by default, and those configured for grpcio."""
+    """Read the CA certificates that `ssl` trusts by default, plus any configured for grpcio."""
     defaults = ssl.get_default_verify_paths()
     files = [Path(defaults.cafile)] if defaults.cafile else []
     if defaults.capath:

@@ -11,13 +11,13 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from cryptography import x509
 
-# The start of the name of every authority that `mesos-py security` creates.
+# The name prefix of every CA that `mesos-py security` creates.
 OWN_AUTHORITY: Final = "mesos-py CA"
 _BEGIN: Final = b"-----BEGIN X509 CRL-----"
 
 
 class RevocationList(NamedTuple):
-    """One list. Names are RFC 4514 strings, and times are Unix times."""
+    """One certificate revocation list. Names are RFC 4514 strings, and times are Unix times."""
 
     issuer: str
     # The CRL number, or 0 if the list has none.
@@ -40,12 +40,13 @@ class RevocationList(NamedTuple):
 
 
 class Revocations:
-    """The union of several lists."""
+    """The union of several certificate revocation lists."""
 
     def __init__(self, lists: Iterable[RevocationList] = ()) -> None:
         self.lists = tuple(lists)
         self.entries = frozenset(entry for each in self.lists for entry in each.entries)
-        # Includes the membership numbers of agents, which outlast a replacement of the authority.
+        # The serial numbers revoked by any mesos-py CA. The issuer is dropped because an agent's
+        # revoked membership number must stay revoked after a CA rotation.
         self.own_serials = frozenset(
             serial for each in self.lists if each.is_own for _, serial in each.entries
         )
@@ -60,10 +61,11 @@ class Revocations:
 def parse_revocations(
     field: str, source: str, pem: bytes, authorities: Sequence[x509.Certificate] = ()
 ) -> Revocations:
-    """Parse one or more concatenated PEM lists. Raises InvalidValue.
+    """Parse one or more concatenated PEM revocation lists. Raises InvalidValue.
 
-    A list whose issuer is among `authorities` must have its signature. Other lists apply
-    unverified, because only its clients may have the certificate of an intermediate authority.
+    A list whose issuer is in `authorities` must have a valid signature. Other lists apply
+    unverified, because the server may lack the certificate of an intermediate CA that only clients
+    send.
     """
     from cryptography import x509
 
@@ -102,7 +104,8 @@ def _entries(crl: x509.CertificateRevocationList) -> Iterator[tuple[str, int]]:
 
     issuer = crl.issuer.rfc4514_string()
     for entry in crl:
-        # In an indirect list, this names the issuer from here on (RFC 5280, section 5.3.3).
+        # In an indirect CRL, a CertificateIssuer extension sets the issuer of this entry and the
+        # following entries (RFC 5280, section 5.3.3).
         for extension in entry.extensions:
             if isinstance(extension.value, x509.CertificateIssuer):
                 for name in extension.value.get_values_for_type(x509.DirectoryName):

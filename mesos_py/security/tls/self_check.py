@@ -24,14 +24,14 @@ def check_grpc_key(tls: Tls) -> None:
 
 
 def check_handshake(tls: Tls) -> None:
-    """Connect to the server in memory, and raise InvalidValue if its chain is rejected."""
+    """Run an in-memory TLS handshake, and raise InvalidValue if the server's chain is rejected."""
     client = new_context(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
     last = tls.chain[-1]
     if tls.files.ca is not None:
         client.load_verify_locations(tls.files.ca)
     if tls.trust.path(tls.chain) is None:
-        # Clients may trust other authorities than the server does.
+        # Also try the system's CAs, because clients may trust CAs that the server does not.
         client.load_default_certs()
         if tls.ca is None or certificates.is_issued_by(last, last):
             client.load_verify_locations(cadata=certificates.pem_of(last).decode())
