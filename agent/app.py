@@ -1,4 +1,4 @@
-"""The agent daemon, which runs the phases in `agent.daemon` in order."""
+"""The agent daemon, which runs the start-up phases in `agent.daemon` in order."""
 
 from __future__ import annotations
 

@@ -64,7 +64,8 @@ def command(**options: Any) -> None:
     logs.setup("warning", flags.log_format)
     mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
-    # Tasks of other users must reach their sandboxes. Private files get explicit modes.
+    # A stricter umask would keep tasks that run as other users from reaching their sandboxes.
+    # Private files get explicit modes.
     os.umask(0o022)
     asyncio.run(serve(flags))
 

@@ -93,7 +93,7 @@ def make_guard(flags: AgentSecurityFlags) -> Guard:
 
 
 def renewal_of(flags: AgentSecurityFlags) -> Renewal | None:
-    """Return the renewal of the agent's certificate, if it is enabled. Raises InvalidValue."""
+    """Return a `Renewal` for the agent's certificate, or None if disabled. Raises InvalidValue."""
     if not flags.renew_from:
         return None
     from mesos_py.security.joining import client

@@ -239,7 +239,7 @@ def main(
 
 
 def _compile_master() -> None:
-    """Give this checkout the master that an installation on this host would have."""
+    """Compile the master as an installation would, so that benchmarks measure the same build."""
     if manifest.setting() is not False and (problem := build.ensure_built()):
         click.echo(f"warning: measuring the pure Python master; {problem}", err=True)
 

@@ -29,7 +29,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 TASKS: Final = 1_000_000
 LOOKUPS: Final = 50
-# The window spans a whole number of the history's write intervals, after its caches have filled.
+# The measurement window starts after the history's caches have filled, and spans a whole number of
+# its write intervals.
 LOAD: Final = Load(warm_up_s=8.0, window_s=8.0, runs=8)
 SPAN_S: Final = 29 * 86_400
 MAX_LOOKUP_MS: Final = 100
@@ -153,10 +154,13 @@ def measure_queries(running: Processes, count: int) -> tuple[dict[str, list[floa
 
 @step
 def measure_cpu(running: Processes, load: Load, size: int) -> tuple[list[Any], list[Any]]:
-    """Measure windows without a history, and with one that is full and so prunes as it writes."""
+    """Measure the master's CPU use with the task history disabled, and with a full history.
+
+    A full history must prune old records as it writes.
+    """
     windows: dict[int, list[Any]] = {0: [], size: []}
     for number in range(load.runs):
-        # Alternate the order, so that a drift in the machine's speed affects both.
+        # Alternate the order, so that a drift in the machine's speed affects both configurations.
         for limit in sorted(windows, reverse=bool(number % 2)):
             with processes() as fresh:
                 (fresh.directory / "master").mkdir()

@@ -60,7 +60,10 @@ def tree_memory_bytes(pid: int) -> int:
 
 
 def usage_by_program(pid: int) -> dict[str, tuple[float, int]]:
-    """Return CPU seconds and resident bytes: the process's as "main", its children's by module."""
+    """Return (CPU seconds, resident bytes) for each program in a process tree.
+
+    The key is "main" for `pid` itself, and the module or program name for its descendants.
+    """
     root, found = psutil.Process(pid), dict[str, tuple[float, int]]()
     for process in (root, *root.children(recursive=True)):
         with contextlib.suppress(psutil.NoSuchProcess):
@@ -193,7 +196,10 @@ class Processes:
         return [name for name, process in self._running if process.poll() is not None]
 
     def describe(self) -> str:
-        """Describe every process and the host, because one process often fails due to another."""
+        """Return the status and log tail of every process, and the host's memory and load.
+
+        All processes are included, because one process often fails due to another.
+        """
         lines = []
         for name, process in reversed(self._running):
             lines.append(f"{name} {_status(process)}")

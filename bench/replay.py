@@ -29,9 +29,10 @@ from mesos_py.resources import Resources
 MAX_LOST: Final = 0.005
 MAX_SECONDS: Final = 180
 MAX_BURST_S: Final = 180
-# How much later than without pausing the jobs of a paused user may finish.
+# The maximum fraction by which pausing may lengthen the turnaround of a user whose tasks are
+# paused.
 MAX_SLOWDOWN: Final = 0.02
-# For a trace that does not state the size of its cluster.
+# The number of agents to use if a trace does not state the size of its cluster.
 AGENTS: Final = 8
 _HOUR_S: Final = 3600
 _MAX_USERS_SHOWN: Final = 8
@@ -73,7 +74,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
 def _add_pausing(
     result: Result, jobs: Sequence[TraceJob], found: Mapping[str, Any], unpaused: Mapping[str, Any]
 ) -> None:
-    """Compare the users who run only short work, and those who were paused, with `--no-pause`."""
+    """Compare turnaround with a `--no-pause` run, for users with short jobs or paused tasks."""
     short = set(found["users"]) - {j.owner for j in jobs if j.limit_s > MAX_PAUSING_LIMIT_S}
     bursts_s, slowdowns = [0.0], [0.0]
     for name, user in found["users"].items():
@@ -94,7 +95,7 @@ def _add_pausing(
 
 
 def _hours(found: Mapping[str, Any]) -> dict[str, float]:
-    """Select the delays and turnarounds of a scenario."""
+    """Return a scenario's delay and turnaround statistics in hours, by label."""
     seconds = {"mean delay": found["delay_mean_s"], "longest delay": found["delay_max_s"]}
     if found["wide"]:
         seconds["mean delay of wide jobs"] = found["wide"]["delay_mean_s"]
@@ -109,7 +110,7 @@ def _needs_only_cpus(jobs: Sequence[TraceJob]) -> bool:
 
 
 def write_lab_trace(path: Path, hours: int = 48, seed: int = 0) -> Path:
-    """Write what a research group with 64 CPUs submits in some hours."""
+    """Write a synthetic trace of the jobs that a research group submits to 64 CPUs."""
     with path.open("w", newline="") as file:
         csv.writer(file).writerows([_COLUMNS, *_lab_rows(hours * _HOUR_S, random.Random(seed))])
     return path
@@ -151,7 +152,7 @@ def timed_replay(path: Path, *options: str) -> tuple[float, Any]:
 
 
 def first_come_first_served(jobs: Sequence[TraceJob], total: Mapping[str, int]) -> list[Start]:
-    """Start whole jobs in order from one pool, without agents, roles or backfilling."""
+    """Simulate a FIFO baseline on the cluster's total resources, with no roles or backfilling."""
     free, now_s, starts = Counter(total), 0.0, []
     running: list[tuple[float, int, dict[str, int]]] = []
     for number, job in enumerate(jobs):

@@ -1,4 +1,4 @@
-"""Benchmark of `simulate replay --scheduler queue`, beside a bare simulation of the same trace."""
+"""Benchmark of `simulate replay --scheduler queue`, against a minimal simulation of the trace."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from master.simulator.replay.scenario import multiple
 from master.simulator.replay.summary import summarize
 from mesos_py.resources import Resources
 
-# The target is the NASA Ames iPSC/860 log in 20 s.
+# The target is to replay a trace the size of the NASA Ames iPSC/860 log in 20 s.
 JOBS: Final = 18_239
 MAX_SECONDS: Final = 20
 RUNS: Final = 3
@@ -57,7 +57,7 @@ def run(quick: bool, trace: Path | None = None) -> Result:
 
 
 def _generate(path: Path, count: int) -> Path:
-    """Write a lightly loaded log of two groups on 128 CPUs."""
+    """Write a synthetic job trace in which two user groups put a light load on 128 CPUs."""
     rng, submit_s, lines = random.Random(0), 0, ["; MaxProcs: 128"]
     for number in range(1, count + 1):
         submit_s += rng.randrange(800)

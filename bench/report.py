@@ -122,7 +122,7 @@ class _Progress:
     finished: list[dict[str, Any]] = field(default_factory=list)
 
     def say(self, text: str) -> None:
-        # A closed terminal or pipe must not lose the measurements.
+        # Ignore write errors, so that a closed terminal or pipe does not abort the benchmark.
         with contextlib.suppress(OSError):
             click.echo(f"{self.name} [{time.monotonic() - self.began_s:.0f} s] {text}", err=True)
 
@@ -158,7 +158,10 @@ def tracking(name: str, where: dict[str, Any], directory: Path) -> Iterator[None
 
 
 def step(measure: Callable[P, T]) -> Callable[P, T]:
-    """Make a measuring function announce each call and add its result to the partial result."""
+    """Decorate a measuring function to print each call and keep its result.
+
+    If the benchmark fails later, the kept results are saved in `<name>.partial.json`.
+    """
 
     @functools.wraps(measure)
     def run(*args: P.args, **kwargs: P.kwargs) -> T:

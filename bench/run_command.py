@@ -1,4 +1,4 @@
-"""Commands, from process start to exit.
+"""Measure the run time of `mesos-py` commands, from process start to exit.
 
 `run` is the `commands` benchmark. `measure` and `add_to` are part of the throughput benchmark.
 """
@@ -96,7 +96,7 @@ def add_to(result: Result, rounds: list[Round]) -> None:
 
 
 def run(quick: bool, others: Sequence[Path] = ()) -> Result:
-    """Time single commands, beside the `mesos-py` programs of other installations."""
+    """Time single commands, and compare them with the `mesos-py` programs in `others`."""
     own = Path(sys.executable).with_name("mesos-py")
     programs = {"this version": own} | {str(each): each for each in others}
     rounds = 2 if quick else ROUNDS
@@ -148,7 +148,8 @@ def _start_cluster(running: Processes, program: Path, number: int) -> str:
 
 
 def _time_ms(argv: list[str], master: str, directory: Path) -> float:
-    # A checkout may lack the byte code that pip writes, so all installations use a new cache.
+    # Give all installations a new bytecode cache, so that the comparison is fair. pip precompiles
+    # bytecode, but a checkout may have none.
     env = os.environ | {
         "MESOS_PY_MASTER": master,
         "PYTHONDONTWRITEBYTECODE": "",

@@ -1,4 +1,4 @@
-"""Slurm's commands on mesos-py, beside Debian's Slurm with its default scheduling settings.
+"""Time Slurm's commands on mesos-py and on Debian's Slurm with default scheduling settings.
 
 Needs root. For other sizes: tools/isolated.sh python -m bench.slurm --jobs 50 --queued 200
 """
@@ -68,7 +68,7 @@ def run(quick: bool) -> Result:
 
 
 class _User:
-    """The commands of one system, in a directory of their own."""
+    """Runs Slurm commands against one of the two systems, in a separate working directory."""
 
     def __init__(self, directory: Path, env: dict[str, str]) -> None:
         directory.mkdir()
@@ -101,7 +101,8 @@ def _run_jobs(user: _User, count: int) -> dict[str, list[float]]:
         user.call("sbatch", "--wrap", f"echo {number} >> done")
     submit_s = time.perf_counter() - began_s
     while user.call("squeue", "-h"):
-        # Frequent calls of squeue would take CPU time from the jobs.
+        # Poll the output file between calls of squeue, because frequent calls would take CPU time
+        # from the jobs.
         for _ in range(100):
             time.sleep(_POLL_S)
             if len(done.read_text().split()) >= count:
@@ -144,7 +145,7 @@ def _on_mesos_py(running: Processes, jobs: int, queued: int) -> dict[str, list[f
 
 
 def _on_slurm(running: Processes, jobs: int, queued: int) -> dict[str, list[float]]:
-    # The default of 10,000 includes the jobs that have just ended.
+    # Raise MaxJobCount from its default of 10,000, because it also counts recently ended jobs.
     settings = [f"MaxJobCount={10_000 + jobs + queued}"]
     directory = running.directory / "slurm"
     with debian_slurm(

@@ -46,6 +46,6 @@ def margin(values: Sequence[float]) -> float:
 
 
 def mean_text(values: Sequence[float], digits: int) -> str:
-    """Format the mean with its 95% confidence interval, which a single value does not have."""
+    """Format the mean, with its 95% confidence interval if there are at least two values."""
     mean = f"{statistics.fmean(values):.{digits}f}"
     return f"{mean} ± {margin(values):.{digits}f}" if len(values) > 1 else f"{mean} (one sample)"

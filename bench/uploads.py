@@ -1,4 +1,4 @@
-"""Time and memory of `mesos-py run --upload` to many agents, beside plain local copies."""
+"""Time and memory of `mesos-py run --upload` to many agents, compared with local copies."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from bench.stats import Spread
 
 MAX_EXTRA_MB: Final = 150
 MAX_RATIO: Final = 1.5
-# A sample reads all of /proc, which takes CPU from the upload and not from the local copies.
+# Sample memory rarely. Each sample reads all of /proc, which slows the upload but not the baseline
+# of local copies.
 _SAMPLE_S: Final = 0.5
 
 

@@ -104,7 +104,7 @@ class PrimeScheduler(Scheduler):
 
     def __init__(self, numbers: Sequence[int]) -> None:
         self.waiting = list(numbers)
-        # The number and agent ID of each task.
+        # The input number and agent ID of each running task, by task ID.
         self.running: dict[str, tuple[int, str]] = {}
         self.failures = dict.fromkeys(numbers, 0)
         self.answers: dict[int, int] = {}

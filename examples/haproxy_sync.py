@@ -27,7 +27,7 @@ def ask(path: str, command: str) -> str:
 
 
 def sync(path: str, backend: str, wanted: set[tuple[str, int]]) -> None:
-    """Enable a server for each new address, and then disable those of withdrawn ones."""
+    """Enable an HAProxy server for each new address, then disable servers not in `wanted`."""
     lines = ask(path, f"show servers state {backend}").strip().splitlines()
     enabled, spare = {}, []
     for line in lines[2:]:
@@ -56,7 +56,7 @@ def main(job: str, port: str, path: str, backend: str) -> None:
                 sync(path, backend, found)
                 query["after"] = reply["revision"]
             except (MesosPyError, OSError) as error:
-                # HAProxy keeps its servers in the meantime.
+                # Retry after a pause. HAProxy keeps using its current servers until then.
                 print(error, file=sys.stderr)
                 query.pop("after", None)
                 time.sleep(1)

@@ -26,7 +26,10 @@ _CHUNK_RECORDS: Final = 1500
 
 @dataclass(frozen=True)
 class Archiver:
-    """A walk over a sandbox. The two openers authorize each path and follow no links."""
+    """Reads a sandbox's files as archive records.
+
+    `open_file` and `open_directory` authorize each path and do not follow symbolic links.
+    """
 
     open_file: Callable[[list[str]], LogFile]
     open_directory: Callable[[list[str]], AbstractContextManager[int]]
@@ -102,7 +105,8 @@ def _file_records(file: LogFile, name: bytes) -> Iterator[Record]:
 
 async def stream(records: Generator[Record]) -> AsyncGenerator[LogChunk]:
     """Run a blocking generator in worker threads, and yield its records in chunks."""
-    # After a cancellation, closing must wait for the thread that is still reading.
+    # After a cancellation, a thread may still be reading `records`. The lock keeps the generator
+    # from being closed until that read ends.
     lock = threading.Lock()
 
     def read() -> bytes:

@@ -63,7 +63,7 @@ class FileService(AgentFilesServicer):
     """Serves sandbox files to the master, which relays them to clients.
 
     `find` locates tasks that the agent still tracks. For other tasks, the service uses the sandbox
-    that the master names, or tries that of a command task with the same id.
+    that the master names, or tries the sandbox of a command task with the same id.
     """
 
     def __init__(
@@ -171,7 +171,11 @@ class FileService(AgentFilesServicer):
             yield may_read(caller, request.only_users)
 
     async def _require_sandbox(self, caller: Caller, key: TaskKey) -> None:
-        """Check a restricted caller, for whom hidden, removed and unknown tasks look the same."""
+        """Raise unless the caller may read a task's sandbox.
+
+        A task that the caller may not view raises the same NotFound as a removed or unknown task,
+        so the error does not reveal which tasks exist.
+        """
         check_id("framework_id", key[0])
         check_id("task_id", key[1])
         unknown = NotFound("task", key[1], _NO_SANDBOX)
@@ -183,7 +187,7 @@ class FileService(AgentFilesServicer):
             caller.require(Action.ACCESS_SANDBOXES, user)
 
     def _forgotten(self, key: TaskKey, request: agent_pb2.ReadLogRequest) -> SandboxLocation | None:
-        """Return the sandbox that the master names, unless the agent still tracks that launch."""
+        """Return the sandbox named in the request, if the agent no longer tracks its container."""
         named, known = request.sandbox, self._find(key)
         if not request.HasField("sandbox") or (known and known.sandbox[-1] == named.container_id):
             return None

@@ -1,4 +1,4 @@
-"""The gRPC service from which a master completes its task history and reads task details."""
+"""The gRPC service from which a master reads the agent's task history and task details."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesos_py.v1.agent_pb2_grpc import AgentHistoryServicer
 
 
 class HistoryService(AgentHistoryServicer):
-    """The unfiltered history, for callers that may view everything."""
+    """Serves the task history without filtering, so callers need permission to view all of it."""
 
     def __init__(self, history: AgentHistory, state: AgentState, logins: Logins) -> None:
         self._state = state

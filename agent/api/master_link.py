@@ -69,7 +69,10 @@ class LinkEvents(Protocol):
         ...
 
     def on_master_events(self, events: Sequence[Event], epoch: int) -> None:
-        """Handle a batch of events from the leader of `epoch`. The link handles some itself."""
+        """Handle a batch of events from the leading master of `epoch`.
+
+        The batch omits the events that `MasterLink` handles itself, such as pings.
+        """
         ...
 
     def link_lost(self) -> None:
@@ -77,7 +80,10 @@ class LinkEvents(Protocol):
         ...
 
     def reported_overdraft(self) -> bool:
-        """Return whether the tasks in REGISTER held more CPUs than there are, due to a pause."""
+        """Return whether the tasks reported in REGISTER held more CPUs than the agent has.
+
+        This happens while a paused task lends its CPUs to other tasks.
+        """
         ...
 
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
@@ -106,7 +112,8 @@ class MasterLink:
     ) -> None:
         self._policy = policy or PolicyKeeper(Guard())
         self._policy.on_change = self._report_policy
-        # The status last sent on the current stream, or None if the master does not handle it.
+        # The security policy status last sent on the current stream, or None if the master does not
+        # accept such reports.
         self._policy_reported: security_pb2.Status | None = None
         self._access_token = access_token
         self._identity = identity or Identity()
@@ -135,8 +142,8 @@ class MasterLink:
         self._network_reported: NetworkUsage | None = None
         self._master_accepts_network = False
         self._usage: Call.Usage | None = None
-        # The failing health checks, and the list last sent to the master. The second is None if the
-        # master does not accept health updates.
+        # The failing health checks, and the list last sent to the master. `_problems_reported` is
+        # None if the master does not accept health updates.
         self._problems: list[AgentProblem] = []
         self._problems_reported: list[AgentProblem] | None = None
 
@@ -288,7 +295,8 @@ class MasterLink:
                 pong = Call.Pong(sequence=event.ping.sequence, usage=self._usage)
                 self.send(Call(type=Call.PONG, pong=pong))
             elif event.type == Event.SECURITY_POLICY:
-                # Copied, because a submessage keeps its whole batch in memory.
+                # Copy the policy, because a reference to a protobuf submessage would keep the whole
+                # batch of events in memory.
                 self._policy.install(copy.deepcopy(event.security_policy))
             else:
                 events.append(event)
@@ -306,7 +314,8 @@ class MasterLink:
             refused = first.refused
             is_clone = refused.code == AlreadyExists.code
             # A 0.3.0 master permanently refuses an agent whose tasks hold more CPUs than it has.
-            # Retry anyway, because the overdraft ends with the short work that caused it.
+            # Retry anyway: short tasks borrowed the extra CPUs from paused tasks, so the excess is
+            # temporary.
             final = refused.final and (
                 refused.shut_down or is_clone or not self._events.reported_overdraft()
             )

@@ -117,7 +117,7 @@ def usage_reader(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
 
 
 def _watch_protections(flags: Mapping[str, str], guard: Guard, metrics: Metrics) -> None:
-    """Export the settings that protect tenants from each other, which `doctor` checks."""
+    """Export the settings that isolate users as gauges, for `mesos-py doctor` to check."""
     isolators = flags.get("isolation", "").split(",")
     metrics.gauge("cgroups_isolation", "Whether the agent uses the cgroups isolator").set(
         any(name.strip().partition("/")[0] == "cgroups" for name in isolators)

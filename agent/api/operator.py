@@ -175,10 +175,10 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_RESOURCE_PROVIDERS, get_resource_providers=none)
 
     async def prune_images(self, call: Call, caller: Caller) -> Response:
-        """Remove unused images from the agent's own store, if it has one, but not from dockerd."""
+        """Remove unused images from the agent's image store. dockerd's images are not affected."""
         if self._images is not None:
-            # Authorize only if there is a store. Otherwise the call does nothing, and existing
-            # clients make it without the permission.
+            # Check the permission only if the agent has an image store. Without a store the call
+            # does nothing, and existing clients that lack the permission must keep working.
             caller.require(Action.PRUNE_IMAGES, None)
             caller.record("prune_images")
             excluded = call.prune_images.excluded_images

@@ -64,11 +64,11 @@ class OutputReader:
         self._open_log = open_log
         self._waiting = 0
         self._closed = asyncio.Event()
-        # Tasks that were just sent input, with the timers that remove them.
+        # The tasks that recently received terminal input, each with a timer that deletes its entry.
         self._echoing: dict[TaskKey, asyncio.TimerHandle] = {}
 
     def expect_echo(self, key: TaskKey) -> None:
-        """Poll a task's output quickly for a while, because someone is typing."""
+        """Poll a task's output more often for a while, so that typed input is echoed promptly."""
         if key in self._echoing:
             self._echoing[key].cancel()
         self._echoing[key] = asyncio.get_running_loop().call_later(_ECHO_S, self._echoing.pop, key)

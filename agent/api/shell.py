@@ -151,10 +151,10 @@ class Shell:
         *,
         pauser: Pauser | None = None,
     ) -> None:
-        """Attach the components that run effects. Must be called before any event is handled.
+        """Attach the components that carry out the core's effects. Call before any event arrives.
 
-        Without `nested`, `volumes` or `pauser`, nested containers, persistent volumes or pauses
-        are unsupported.
+        Nested containers require `nested`, persistent volumes require `volumes`, and pausing tasks
+        requires `pauser`.
         """
         self._launcher = launcher
         self._nested = nested
@@ -185,13 +185,13 @@ class Shell:
             self._handlers[KillContainer] = self._handlers[SignalContainer] = pauser.kill
 
     def use_templates(self, templates: Templates) -> None:
-        """Render the templates of tasks. Call this after `wire`."""
+        """Enable the rendering of tasks' template files. Call this after `wire`."""
         self._templates = templates
         self._handlers[LaunchContainer] = lambda effect: templates.launch(effect.spec)
         self._handlers[RefreshTemplates] = templates.refresh
 
     def start_pausing(self, *, supported: bool) -> None:
-        """Apply the restored pauses, and offer new ones to the master if they are `supported`."""
+        """Apply the task pauses from the checkpoint, and accept new pauses if `supported`."""
         if self._pauser is not None:
             self.core.state.can_pause = supported
             self._pauser.start()
@@ -452,7 +452,10 @@ class Shell:
             self._retry = loop.call_later(WRITE_RETRY_S, self._retry_write)
 
     def _take_unblocked(self, error: CheckpointUnwritable) -> list[Effect]:
-        """Fail the held launches and pauses, and return the effects that need no checkpoint."""
+        """Return the effects that may run although the checkpoint cannot be written.
+
+        Task launches and pauses that were waiting for the checkpoint are reported as failed.
+        """
         now, reason = self._now(), f"the checkpoint cannot be written: {error}"
         held = [each for each in self._held if not self.core.withdraw_launch(each, reason, now)]
         for each in held:
@@ -538,9 +541,10 @@ class Shell:
 def _needs_checkpoint(effect: Effect) -> bool:
     """Return whether an effect must wait while the checkpoint is unwritable.
 
-    Kills may free disk space. A status update is at worst repeated after a restart, because the
-    warden or the executor keeps its source until it is checkpointed. A resume that is not
-    checkpointed at worst lets a restarted agent pause the task again, for the rest of its lease.
+    Kills do not wait, because they may free disk space. Status updates do not wait, because the
+    warden or executor keeps the underlying event until it is checkpointed; at worst, a restarted
+    agent repeats the update. Resuming a task does not wait either; at worst, a restarted agent
+    pauses the task again until the pause expires.
     """
     if isinstance(effect, SendMaster):
         return effect.call.type == agent_pb2.Call.UPDATE_OPERATION

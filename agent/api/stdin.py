@@ -24,7 +24,7 @@ _MAX_POLL_S: Final = 0.2
 
 
 class InputService(AgentInputServicer):
-    """The handler of WriteInput. `typed` is called for input from a terminal."""
+    """Serves the WriteInput RPC, and calls `typed` whenever the input comes from a terminal."""
 
     def __init__(
         self,
@@ -48,7 +48,10 @@ class InputService(AgentInputServicer):
             await rpc.abort(context, error)
 
     async def write(self, request: InputRequest) -> InputResponse:
-        """Write for up to INPUT_WAIT_S. Raises InvalidValue, Forbidden or Unavailable."""
+        """Write the request's data to the task's stdin, trying for up to INPUT_WAIT_S.
+
+        Raises InvalidValue, Forbidden or Unavailable.
+        """
         _validate(request)
         response, pause_s, problem = None, _FIRST_POLL_S, "no reply"
         with contextlib.suppress(TimeoutError):

@@ -122,9 +122,9 @@ async def _stop_warden(work_dir: Path) -> int:
 
 
 def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], set[str]]:
-    """Return the checkpointed agent id, the running containers and those that may be paused.
+    """Return (agent id, running containers, ids of possibly paused containers).
 
-    All are empty if the checkpoint is unreadable.
+    All three come from the checkpoint, and are empty if the checkpoint is unreadable.
     """
     try:
         checkpoint = Checkpoint(work_dir)
@@ -163,10 +163,13 @@ class _NoIds:
 
 
 async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess], paused: set[str]) -> int:
-    """Kill containers and wait for their exit. The v1 freezer holds back SIGKILL until a thaw."""
+    """Kill containers and wait for them to exit.
+
+    Paused containers must also be thawed, because the cgroup v1 freezer delays SIGKILL.
+    """
     freezers = {name: find_freezer(found.pid, name) for name, found in leftovers.items()}
     empty = asyncio.Event()
-    # A paused Docker container exits only when dockerd removes it, which happens later.
+    # Do not wait for a paused Docker container, which exits only when dockerd removes it later.
     remaining = {name for name in leftovers if freezers[name] is not None or name not in paused}
 
     def ended(container_id: str) -> None:

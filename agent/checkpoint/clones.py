@@ -11,18 +11,24 @@ from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import checkpoint_pb2
 
-# An empty file with this name and the agent ID records that the master found the ID in use.
+# An empty file named clone-of-AGENT_ID records that the master found another agent using the ID.
 _MARK: Final = "clone-of-"
 
 
 def origin_of(work_dir: Path) -> str:
-    """Identify a directory during this boot. A copy has another origin. Raises OSError."""
+    """Return an identifier that distinguishes a directory from its copies. Raises OSError.
+
+    The identifier changes when the host reboots.
+    """
     found = work_dir.stat()
     return f"{boot_id()}/{found.st_dev}/{found.st_ino}"
 
 
 def require_no_local_original(work_dir: Path, saved: checkpoint_pb2.Agent | None) -> None:
-    """Raise InvalidValue if the original runs on this host, where a copy could kill its tasks."""
+    """Raise InvalidValue if `work_dir` was copied from an agent that is running on this host.
+
+    An agent that starts from the copy could kill the original agent's tasks.
+    """
     if saved is None or saved.origin in ("", origin_of(work_dir)):
         return
     original = Path(saved.work_dir)
@@ -41,7 +47,7 @@ def require_unmarked(work_dir: Path, agent_id: str) -> None:
 def mark(work_dir: Path, agent_id: str, why: str) -> InvalidValue:
     """Mark the work directory as a refused clone, and return the error to report.
 
-    The mark keeps the clone from registering later, while the original agent is away.
+    The mark keeps the clone from registering later, while the original agent is disconnected.
     """
     with contextlib.suppress(OSError):
         write_atomically(work_dir / f"{_MARK}{agent_id}", "")

@@ -1,7 +1,8 @@
 """The heartbeat file, which records on which machine and until when the agent last ran.
 
-After a reboot, the machine distinguishes the agent from a clone, and the time is when its tasks
-ended. The agent also works without the file, so a damaged or newer file is ignored.
+After a reboot, the recorded machine distinguishes the agent from a clone, and the recorded time
+serves as the end time of its tasks. The agent also works without the file, so a damaged or newer
+file is ignored.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ log = logs.get("agent.checkpoint")
 NAME: Final = "heartbeat.json"
 FORMAT: Final = 1
 INTERVAL_S: Final = 10.0
-# Overwriting one sector in place is atomic, and also works on a full disk.
+# The file is padded to one disk sector, because overwriting a sector in place is atomic and works
+# on a full disk.
 _SIZE: Final = 512
 
 
@@ -37,17 +39,17 @@ class Machine(NamedTuple):
     hardware: str
 
     def is_same_as(self, earlier: Machine) -> bool:
-        """Return whether this is the `earlier` host and work directory, possibly rebooted."""
+        """Return whether `earlier` has the same host and work directory, even across a reboot."""
         if self.boot_id == earlier.boot_id:
             return self.origin == earlier.origin
-        # The same IP address or hardware means a reboot, because two running hosts can share
-        # neither.
+        # Two running hosts cannot share an IP address or hardware ID, so a match means that the
+        # same host has rebooted.
         same_ip = bool(self.ip) and self.ip == earlier.ip
         return same_ip or (bool(self.hardware) and self.hardware == earlier.hardware)
 
 
 class Heartbeat(NamedTuple):
-    """A machine, and a reading of its clocks."""
+    """A record that the agent was running on `machine` at `time`."""
 
     machine: Machine
     time: Now
@@ -69,7 +71,7 @@ def hardware_id(work_dir: Path, sysfs: Path = Path("/sys")) -> str:
         # Bridges and other virtual interfaces have no `device`.
         cards = [each.parent for each in sysfs.glob("class/net/*/device")]
         addresses = sorted({(each / "address").read_text().strip() for each in cards})
-        # The inode distinguishes a copy of the directory on the same hardware.
+        # Include the inode, so that a copy of the work directory on the same host gets another ID.
         facts = [uuid, addresses, work_dir.stat().st_ino]
     except OSError:
         return ""

@@ -47,16 +47,17 @@ class AgentHistory:
         self.existed = self._file.path.exists()
         self._max_bytes = max_bytes
         self._pending: list[tuple[float, float, bytes]] = []
-        # The end time of the last record that did not fit in the queue.
+        # The end time of the last task whose record was dropped because `_pending` was full.
         self._dropped_s = 0.0
-        # Whether tasks may have ended before a file that is created now.
+        # Whether tasks may have ended already. If so, a newly created history file is marked as
+        # missing the earlier records.
         self._has_past = self.existed
         self._flushing = asyncio.Lock()
         self._due = asyncio.Event()
         self._writer: asyncio.Task[None] | None = None
 
     def start(self, *, recovered: bool) -> None:
-        """Start writing. `recovered` is whether the agent has run before."""
+        """Start the background writer. Set `recovered` if the agent has run before."""
         self._has_past |= recovered
         self._due.set()
         self._writer = asyncio.create_task(self._run())
@@ -81,7 +82,8 @@ class AgentHistory:
         is_written = await asyncio.shield(self._flush())
         page = await self._file.read(partial(_page, query))
         if not is_written and self._pending:
-            # The master must not take the end of the file for the end of the history.
+            # Some records are still only in memory, so the master must not conclude that it has
+            # read the whole history.
             if not page.records:
                 raise Unavailable("the agent's history cannot be written")
             page.more = True

@@ -152,7 +152,8 @@ class Checkpoint:
         except sqlite3.Error as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")
-            # On a full disk, this lets the next write reuse the space that the WAL already has.
+            # If the disk is full, a WAL checkpoint lets the next write reuse the WAL file's
+            # existing space.
             with contextlib.suppress(sqlite3.Error):
                 db.execute("PRAGMA wal_checkpoint(PASSIVE)")
             raise CheckpointUnwritable(str(error)) from error

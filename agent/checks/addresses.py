@@ -23,7 +23,10 @@ _MAX_ADDRESSES: Final = 8
 
 
 class Addresses:
-    """A source of addresses whose probes share one lookup, so that slow DNS blocks one thread."""
+    """Finds the addresses to probe.
+
+    Concurrent probes share one DNS lookup, so slow DNS blocks only one thread.
+    """
 
     def __init__(self) -> None:
         self._lookup: asyncio.Future[None] | None = None
@@ -31,7 +34,7 @@ class Addresses:
         self._of_host: list[str] = []
 
     async def find(self, host: str, namespaces: Sequence[str]) -> list[str]:
-        """Return the local addresses of the agent's name, and those of a task's private network."""
+        """Return the local addresses that `host` resolves to, plus the task's private addresses."""
         try:
             own = await asyncio.to_thread(in_network, namespaces, _interface_addresses)
         except OSError as error:
@@ -55,7 +58,8 @@ class Addresses:
             await asyncio.wait([self._lookup], timeout=_LOOKUP_WAIT_S)
 
     def _resolve(self, host: str) -> None:
-        # The last answer stays, because an outage of DNS must not make tasks unhealthy.
+        # Keep the previous addresses if the lookup fails, so that a DNS outage does not make tasks
+        # unhealthy.
         with contextlib.suppress(OSError, UnicodeError):
             answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
             self._of_host = [str(each[4][0]) for each in answers]

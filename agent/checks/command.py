@@ -117,7 +117,7 @@ class CommandProbes:
         self._bases[request["id"]] = request
 
     def on_running(self, container_id: str, pid: int) -> None:
-        """Make a container's probes enter the network of its first process."""
+        """Make a container's probes join the network namespace of its first process, `pid`."""
         if (base := self._bases.get(container_id)) is not None:
             self._bases[container_id] = for_joining(base, pid)
 

@@ -1,7 +1,7 @@
 """Command probes for tasks that the default executor or runc started.
 
-The warden only knows how it started those two, so this module supplies each task's user, directory
-and environment.
+The warden knows the settings of the executor or runc process, but not of the tasks inside. This
+module supplies each task's user, directory and environment.
 """
 
 from __future__ import annotations
@@ -60,7 +60,10 @@ class Host(Protocol):
 
 
 class GroupProbes:
-    """Runs command probes for task groups and images, and delegates others to CommandProbes."""
+    """Runs command probes for tasks in task groups or images.
+
+    Probes for other tasks are delegated to `CommandProbes`.
+    """
 
     def __init__(self, state: AgentState, host: Host, events: ProbeEvents) -> None:
         self._s = state

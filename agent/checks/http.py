@@ -26,7 +26,7 @@ class _LeavesHost(Exception):
 
 
 class _Redirects:
-    """An observer of redirects, which keeps a probe with an `agent_host` on that host."""
+    """Stops a probe from following a redirect to another host, if the probe sets `agent_host`."""
 
     def __init__(self, probe: HttpProbe) -> None:
         self._agent_host = probe.agent_host.lower()

@@ -50,9 +50,10 @@ def split(
     *,
     runc: bool = False,
 ) -> tuple[list[SavedContainer], list[SavedContainer]]:
-    """Split checkpointed containers into (Docker, posix). Those in `bundles` belong to runc.
+    """Split checkpointed containers into (Docker, posix).
 
-    Raises InvalidValue if the containerizer of one of them is disabled.
+    Containers listed in `bundles` run on runc and count as posix. Raises InvalidValue if a
+    container needs a containerizer that is disabled.
     """
     docker, others = [], []
     for each in saved:

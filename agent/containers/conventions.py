@@ -1,4 +1,4 @@
-"""What a task sees inside an image, whether dockerd or runc runs it."""
+"""The paths and environment variables that Docker and runc containers have in common."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ CA: Final = "/mnt/mesos/ca.pem"
 
 
 def agent_variables(spec: ContainerSpec) -> dict[str, str]:
-    """Return the agent's variables with container paths. PATH is left to the image."""
+    """Return the agent's environment variables for a task, with paths as the container sees them.
+
+    PATH is omitted, so that the image's PATH applies.
+    """
     environment = {key: text for key, text in spec.environment.items() if key != "PATH"}
     environment["MESOS_SANDBOX"] = SANDBOX
     if ENDPOINT in environment:

@@ -30,7 +30,7 @@ class ContainerEvents(Protocol):
     def container_started(self, container_id: str, pid: int, start_ticks: int) -> None: ...
 
     def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
-        """Handle a failed launch. With `never_ran`, it is safe to repeat on another agent."""
+        """Handle a failed launch. If `never_ran` is set, the task can safely run elsewhere."""
         ...
 
     def container_ended(self, container_id: str, exit: Exit) -> None: ...
@@ -51,5 +51,5 @@ class ProbedContainerEvents(ContainerEvents, Protocol):
 
 
 def requester_of(spec: ContainerSpec, events: ContainerEvents) -> Requester:
-    """Return the requester of a launch, which reports its waits to `events`."""
+    """Return a `Requester` that tells `events` what a container's launch is waiting for."""
     return Requester(spec.user, partial(events.container_waiting, spec.container_id))

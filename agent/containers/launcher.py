@@ -75,7 +75,7 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.containers")
 
 STOPPED = "stopped before it was started"
-# Takes the place of a container id in the agent's own probes.
+# The placeholder container id for commands that the agent runs for itself through `run_probe`.
 _AGENT = "agent"
 # Throttle restarts of a warden that keeps crashing.
 RESTART_PAUSE_S = 1.0
@@ -102,7 +102,7 @@ class TrackedContainer:
     request: StartRequest | None = None
     # The last requested signal.
     signal: Signal | None = None
-    # For an ordered stop: the name of the signal to send instead of TERM, or "" for the default.
+    # The signal name passed to `stop`, which replaces SIGTERM. "" selects the default stop signal.
     stop_signal: str | None = None
 
 
@@ -242,15 +242,15 @@ class Launcher:
 
     @property
     def holds_leases(self) -> bool:
-        """Whether the warden is new enough to end pauses if the agent dies."""
+        """Whether the warden's version can resume paused containers if the agent dies."""
         return self._warden_version >= protocol.LEASES_SINCE
 
     def _images_of(self, container_id: str) -> ImageRuntime | None:
-        """Return the image runtime if it runs the container."""
+        """Return the `ImageRuntime` if the container's main command runs on runc, else None."""
         return self.images if self.images is not None and container_id in self.images else None
 
     def _bundles_of(self, container_id: str) -> ImageRuntime | None:
-        """Return the image runtime if it runs the container, or one of its steps or sidecars."""
+        """Return the `ImageRuntime` if the main command, a set-up step or a sidecar uses runc."""
         return self.images if self.images and self.images.has_bundles(container_id) else None
 
     # --- Commands --------------------------------------------------------------------------------
@@ -315,7 +315,7 @@ class Launcher:
             self.isolator_runner.kill(container_id)
 
     def stop(self, container_id: str, name: str) -> None:
-        """Act like `kill` with TERM, but send the signal `name` to the processes in order."""
+        """Stop a container gracefully, sending signal `name` to its program before any children."""
         if (container := self._containers.get(container_id)) is not None:
             container.stop_signal = name
             self.kill(container_id, Signal.TERM)
@@ -334,7 +334,8 @@ class Launcher:
     def _deliver(self, container: TrackedContainer, request: Signal) -> None:
         container_id, number = container.container_id, int(request)
         if request is Signal.TERM and container_id in self.supervisors:
-            # A supervisor that is not listening has started nothing, and gets plain SIGTERM.
+            # If the send fails, the supervisor has not started any program yet, so fall through to
+            # a plain SIGTERM.
             if self.supervisors.send(
                 container_id, STOP, SIGNALS.get(container.stop_signal or "", 0)
             ):
@@ -353,7 +354,7 @@ class Launcher:
             self._send(["signal", container_id, number])
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
-        """Return the means to find a container's main program and sidecars, by name."""
+        """Return a `Target` for signaling the main program and each sidecar, by name."""
         if container_id in self.supervisors:
             return outcomes.targets_in(self.supervisors.report(container_id))
         container = self._containers.get(container_id)
@@ -387,7 +388,7 @@ class Launcher:
     async def run_probe(
         self, name: str, command: pb.CommandInfo, template: StartRequest | None
     ) -> Outcome:
-        """Run one of the agent's own commands. Cancellation kills all of its processes."""
+        """Run a command for the agent itself. Cancelling the call kills the command's processes."""
         done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self.probes.probe(_AGENT, name, 0, command, 0.0, template, on_outcome=done.set_result)
         self.flush()
@@ -481,8 +482,8 @@ class Launcher:
         error = None if done.cancelled() else done.exception()
         if error is None and container.signal is None:
             self._report_digest(spec)
-        # Check the signal again, because reporting runs the core's effects, which may have killed
-        # the container.
+        # Check `container.signal` again: `_report_digest` runs the core's pending effects, which
+        # may have killed the container.
         if error is None and container.signal is None:
             self._request(container, spec, *done.result())
             self.flush()
@@ -595,7 +596,7 @@ class Launcher:
         self._events.flush_container_events()
 
     def _report_progress(self, container_id: str) -> None:
-        """Pass a supervisor's latest report on, once the core knows of the container's start."""
+        """Forward a supervisor's latest report to the core, if the container has started."""
         container = self._containers.get(container_id)
         if container is None or not container.pid or container_id not in self.supervisors:
             return
@@ -605,7 +606,7 @@ class Launcher:
             self._events.container_progressed(container_id, outcomes.progress_in(report))
 
     def _supervised_exit(self, container_id: str, exit: Exit) -> Exit:
-        """Replace a supervisor's own exit with the outcome that it has reported."""
+        """Return the task's exit as its supervisor reported it, or else the supervisor's `exit`."""
         self._report_progress(container_id)
         report = self.supervisors.report(container_id)
         if report.get("was_interrupted"):

@@ -1,4 +1,4 @@
-"""The agent's side of ordered stops, which its warden carries out, and of other signals."""
+"""Send signals to tasks, and ask the warden to stop tasks gracefully."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from agent.os_level.signalling.targets import Target, notify
 
 
 class TaskSignals:
-    """Signals the programs of containers of every runtime. Use it on the event loop."""
+    """Signals tasks on the host, in runc and in Docker. Must be used on the event loop."""
 
     def __init__(self, send: Callable[[list[Any]], None], flush: Callable[[], None]) -> None:
         self._send = send
         self._flush = flush
-        # Whether the warden is new enough to stop a task in order.
+        # Whether the warden's protocol version supports the "stop" message.
         self.can_stop = True
-        # The "stop" message of each container, for the next warden if this one dies.
+        # The "stop" message of each container, kept for resending if the warden is replaced.
         self._stops: dict[str, list[Any]] = {}
         # One thread keeps the signals in order.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="signals")
 
     def stop(self, target: Target, number: int) -> None:
-        """Have the warden stop a task in order. It ignores a repeated request."""
+        """Ask the warden to stop a task, signaling its program before the children. Idempotent."""
         name, *where = target
         self._stops[name] = ["stop", name, [number, *where]]
         self._send(self._stops[name])

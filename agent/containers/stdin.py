@@ -19,12 +19,12 @@ class StdinWriter(Protocol):
     def __contains__(self, container_id: str) -> bool: ...
 
     async def write(self, container_id: str, request: InputRequest) -> InputResponse:
-        """Write as much as the container has room for. Raises OSError, which may be temporary."""
+        """Write as much data as the container's stdin accepts. An OSError may be temporary."""
         ...
 
 
 class StdinSockets:
-    """The sockets, in a directory that is closed to other users."""
+    """The Unix sockets that feed containers' stdin, in a directory closed to other users."""
 
     def __init__(self, work_dir: str) -> None:
         self._directory = Path(work_dir, "stdin")

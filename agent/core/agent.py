@@ -45,7 +45,7 @@ from mesos_py.v1 import types_pb2 as pb
 STALL_S = 1.0
 # Delay for timers that fire while the checkpoint is unwritable.
 BLOCKED_RETRY_S = 1.0
-# The timers of the tasks of executors.
+# The handlers of the timers for tasks that run under an executor, by timer name.
 _TASK_TIMERS = {
     "overtime": executors.on_task_deadline,
     "overtime end": executors.on_kill_timeout,
@@ -142,7 +142,7 @@ class AgentCore:
         returns.return_container(self.state, container_id, reason, now)
 
     def withdraw_launch(self, effect: Effect, reason: str, now: Now) -> bool:
-        """Hand the tasks that `effect` would launch back to their scheduler.
+        """Cancel a launch effect, and tell the scheduler that its tasks never started.
 
         Returns whether the effect is a launch. If so, the caller must not run the effect.
         """
@@ -151,7 +151,7 @@ class AgentCore:
     # --- Devices ---------------------------------------------------------------------------------
 
     def on_devices(self, inventory: Inventory) -> None:
-        """Replace the discovered devices. Running containers keep theirs."""
+        """Replace the discovered devices. Running containers keep their assigned devices."""
         if inventory != self.state.devices.inventory:
             self.state.devices.inventory = inventory
             devices.adopt(self.state)
@@ -188,8 +188,8 @@ class AgentCore:
     def on_rebooted(self, now: Now, heartbeat: Now | None = None) -> None:
         """Terminate all restored containers, because the host has rebooted.
 
-        `heartbeat` is the last known reading of the previous boot's clocks. The containers end at
-        that time, or without it, `now`.
+        `heartbeat` is the last known reading of the previous boot's clocks. The containers' end
+        time is based on `heartbeat` if it is given, and is `now` otherwise.
         """
         ended = now if heartbeat is None else recovery.last_alive(self.state, heartbeat)
         for container_id, exit in recovery.rebooted(
@@ -284,7 +284,8 @@ class AgentCore:
         if task.executor.custom:
             executors.kill(s, task, policy, now)
             if task.executor.abandoned and (grace_s := grace_of(policy)) is not None:
-                # An executor that is shutting down takes no more events.
+                # An executor that is shutting down receives no more events, so apply the kill's
+                # grace period to its container.
                 s.terminate(task.executor, grace_s, now, send_term=False)
         else:
             command_tasks.kill(s, task, policy, now)

@@ -157,7 +157,7 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
         return with_reserved(s.total, reserved)
     except MesosPyError as error:
         text = f"{reserved} is reserved here: {error.message}{_FORGET}"
-        # The CDI files may not list every device yet.
+        # A missing device may be temporary, because the CDI files may not list every device yet.
         short = s.total.plain.shortfalls(reserved.plain)
         lacks_devices = any(s.settings.devices.kinds.get(name) for name, _, _ in short)
         raise (HostNotReady if lacks_devices else InvalidValue)(
@@ -217,7 +217,8 @@ class _Restorer:
         owner = Owner(saved.owner.user, saved.owner.principal)
         if not saved.HasField("owner") or owner == current.owner:
             return current
-        # Another principal's name and labels must not appear under the earlier owner.
+        # If the framework ID now belongs to another principal, do not expose that principal's
+        # framework name and labels through the old container.
         same = current.owner is not None and owner.principal in ("", current.owner.principal)
         info = current.info if same else pb.FrameworkInfo(id=saved.framework_id)
         return Framework(owned_by(info, owner))
@@ -259,8 +260,8 @@ class _Restorer:
             self._unhealthy[saved.container_id] = saved.unhealthy
         self._put(executor)
         if not saved.HasField("owner"):
-            # Checkpoint the container's owner now, before an update replaces the framework's
-            # record.
+            # The record lacks the user and principal that launched the container. Checkpoint them
+            # now, before a framework update can change them.
             self.s.journal.container(executor)
         if saved.ending and not saved.forced:
             self.s.terminate(executor, self._remaining_grace_s(saved), self._now, send_term=False)
@@ -483,12 +484,16 @@ def _saved(executor: Executor) -> SavedContainer:
 
 
 def last_alive(s: AgentState, heartbeat: Now) -> Now:
-    """Return the time of the heartbeat, or of a later launch or status of a running task."""
+    """Estimate when the host was last running before it rebooted.
+
+    The estimate is the latest of the heartbeat and the running tasks' launch and status times.
+    """
     tasks = [task for executor in s.containers.values() for task in executor.tasks.values()]
     launches = (each.launched.monotonic_s for each in tasks)
     monotonic_s = max([heartbeat.monotonic_s, *launches])
     wall_s = heartbeat.wall_s + (monotonic_s - heartbeat.monotonic_s)
-    # A custom executor chooses its own timestamps, which must not affect other tasks.
+    # Ignore statuses from custom executors, which could set any timestamp and so distort the end
+    # times of other tasks.
     statuses = (each.status for each in tasks if not each.executor.custom)
     return Now(monotonic_s, max([wall_s, *(each.timestamp for each in statuses if each)]))
 
@@ -526,7 +531,8 @@ def require_compatible(
         used = used + with_volumes_as(offered, container.resources)
     short = offered.shortfalls(used)
     if _cpus(new) >= _cpus(old):
-        # Paused tasks lend their CPUs, so tasks can hold more than the agent has ever had.
+        # Ignore a CPU shortfall unless the agent's CPUs were reduced. Paused tasks lend their CPUs
+        # to other tasks, so tasks can hold more than the total.
         short = [each for each in short if each[0] != "cpus"]
     if short:
         name, needed, available = short[0]

@@ -71,9 +71,10 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
 
 
 def _absent_tasks(s: AgentState) -> Iterator[pb.Task]:
-    """Describe the tasks that have a pending terminal update but no record, as after a refusal.
+    """Yield the tasks of which only a pending terminal update remains, such as rejected tasks.
 
-    The master would report an unlisted task as TASK_GONE, and then forward a second terminal state.
+    REGISTER must list these tasks. Otherwise, the master would report TASK_GONE and then forward
+    the pending update as a second terminal state.
     """
     for key in (each for each in s.updates if each not in s.tasks):
         head, last = s.updates.head(key), s.updates.terminal(key)
@@ -105,7 +106,7 @@ def _has_valid_ids(key: TaskKey) -> bool:
 
 
 def _other_owners(s: AgentState) -> list[agent_pb2.Call.Owner]:
-    """List the containers whose owner the reported frameworks do not describe."""
+    """List the containers whose user or principal differs from their framework's current one."""
     executors = {task.executor.key: task.executor for task in s.tasks.values()} | s.executors
     found = []
     for (framework_id, executor_id), executor in executors.items():

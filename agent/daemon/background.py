@@ -1,4 +1,8 @@
-"""The last phase of start-up: health checks, the governor, the master link and usage sampling."""
+"""The last phase of agent start-up, which starts the background loops.
+
+The loops check the host's health, divide CPU time and process IDs among containers, keep the
+connection to the master, and sample resource usage.
+"""
 
 from __future__ import annotations
 
@@ -22,20 +26,20 @@ from mesos_py.errors import InternalError
 
 
 class BackgroundTasks:
-    """Tasks that run until `stack` is closed."""
+    """The agent's background asyncio tasks, which are cancelled when `stack` is closed."""
 
     def __init__(self, stack: contextlib.AsyncExitStack, shutdown: Shutdown) -> None:
         self._stack = stack
         self._shutdown = shutdown
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        """Run a task that the agent can do without."""
+        """Run a coroutine in the background. Its failure does not stop the agent."""
         task = asyncio.create_task(work)
         self._stack.push_async_callback(_cancel_and_wait, task)
         return task
 
     def run_essential(self, name: str, work: Coroutine[None, None, None]) -> None:
-        """Run a task whose failure makes the agent exit."""
+        """Run a coroutine in the background, and make the agent exit if it fails."""
 
         def ended(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and (error := task.exception()) is not None:
@@ -65,7 +69,7 @@ def monitor_health(
 
 
 def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
-    """Start dividing CPU time and process IDs, if containers have cgroups."""
+    """Start the loop that divides CPU time and process IDs among containers with cgroups."""
     flags, precedence = base.flags, None
     if "cgroups" not in flags.isolation and parts.docker is None:
         return

@@ -28,7 +28,10 @@ log = logs.get("agent")
 
 
 def usable_capacity(flags: AgentFlags) -> Capacity:
-    """Return what the affinity mask, the agent's cgroups and `--cgroups-root` leave to tasks."""
+    """Return the CPUs and memory that tasks can use.
+
+    The CPU affinity mask, the agent's cgroups and `--cgroups-root` can each impose a limit.
+    """
     if "cgroups" not in flags.isolation:
         return capacity(own_cgroups())
     options = Options.of(vars(flags), str(flags.work_dir))
@@ -38,7 +41,8 @@ def usable_capacity(flags: AgentFlags) -> Capacity:
     except MesosPyError:
         hierarchies = []  # the isolator reports the problem
     parents = [group for each in hierarchies for group in (each.top, *each.chain[:-1])]
-    # An absolute root puts tasks outside the agent's unit, whose limits are for the agent alone.
+    # An absolute --cgroups-root puts tasks outside the agent's own cgroup, so that cgroup's limits
+    # do not apply to them.
     own = [] if options.root.startswith("/") else own_cgroups()
     found = capacity([*own, *(each.path for each in parents)])
     cpusets = (cpu_list(each.read_or_none("cpuset.cpus")) for each in parents)
@@ -46,12 +50,12 @@ def usable_capacity(flags: AgentFlags) -> Capacity:
 
 
 def ceilings(flags: AgentFlags, read_checkpoint: Callable[[], list[Record]]) -> dict[str, int]:
-    """Return the maximum to offer of each resource of which the agent may use only a part."""
+    """Return the maximum amount to offer of each resource that cgroups or CPU affinity restrict."""
     host = detect(flags.work_dir).scalars
     usable = offerable(usable_capacity(flags))
     found = {name: milli for name, milli in usable.items() if milli < host.get(name, 0)}
-    # Never go below what the tasks hold. The agent would refuse to start, and the tasks would be
-    # killed.
+    # Never offer less than the running tasks hold. Otherwise, the agent would refuse to start, and
+    # the tasks would be killed.
     held = committed(read_checkpoint()) if found else {}
     for name, milli in found.items():
         log.info("the agent is confined", resource=name, usable=milli_text(milli))
@@ -70,7 +74,7 @@ def committed(records: list[Record]) -> dict[str, int]:
     running: list[pb.Resource] = []
     reserved: list[pb.Resource] = []
     for each in records:
-        # Recovery reports damaged records.
+        # Skip damaged records here, because recovery reports them later.
         data = each.data or b""
         with contextlib.suppress(DecodeError):
             if each.kind is Kind.TASK:
@@ -80,8 +84,8 @@ def committed(records: list[Record]) -> dict[str, int]:
             elif each.kind is Kind.RESERVED:
                 reserved += checkpoint_pb2.Reserved.FromString(data).resources
     held = _amounts([*running, *reserved])
-    # The sum counts tasks on reservations and on lent CPUs twice, so cap it at the agent's previous
-    # total.
+    # The sum counts resources twice if a task uses a reservation or borrows a paused task's CPUs,
+    # so cap it at the agent's previous total.
     own = agent_record(records)
     return held if own is None else held & _amounts(own.info.resources)
 

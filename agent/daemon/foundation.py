@@ -34,7 +34,7 @@ from mesos_py.telemetry.metrics import Metrics
 
 @dataclass(frozen=True)
 class Foundation:
-    """What the agent acquires before it binds a port, and builds its other components on."""
+    """The basic state and services that the agent sets up before it binds a port."""
 
     flags: AgentFlags
     work_dir: Path
@@ -91,7 +91,7 @@ async def acquire(
         stack.callback(asyncio.create_task(renewal.run(guard)).cancel)
     signer = None
     if flags.authenticate_http_executors or flags.jwt_secret_key is not None:
-        # Loading may create the key, so it needs the work directory lock.
+        # `load_key` may create the key file, so it must run after the work directory is locked.
         signer = ExecutorSigner(load_key(flags.jwt_secret_key, work_dir))
     return Foundation(
         flags=flags,
@@ -112,7 +112,7 @@ async def acquire(
 
 
 def _logins(flags: AgentFlags, guard: Guard, signer: ExecutorSigner | None) -> Logins:
-    """Set up the authentication of executors, and generate the master's token."""
+    """Set up executor authentication, and generate the token for the master's calls."""
     executors = ExecutorAuth(
         guard,
         signer,

@@ -1,4 +1,4 @@
-"""Recognize a reboot of the agent's own host, and write the heartbeats for the next one."""
+"""Write the heartbeat file, and use it to tell a rebooted host from a cloned one."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ async def write_heartbeats(
 ) -> None:
     """Write one heartbeat, and then more while containers run, until cancelled."""
     if state.moved or not state.containers:
-        # A clone must not record its own machine before a master has given it the agent ID.
+        # Wait until a master accepts this agent. Otherwise, a clone could write its own machine
+        # into the heartbeat and later pass for the original.
         await registered.wait()
     is_written, problem = False, ""
     while True:

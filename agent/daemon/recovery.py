@@ -57,7 +57,7 @@ async def open_checkpoint(
 
 @dataclass(frozen=True)
 class Recovered:
-    """What the agent found of its previous run.
+    """The state that the agent recovered from its checkpoint.
 
     Attributes:
         agent_id: The ID to re-register with, or empty for a new agent.

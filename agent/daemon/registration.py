@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Registration:
-    """The daemon's `ShellEvents`.
+    """Handles the master's acceptance or refusal of the agent, by implementing `ShellEvents`.
 
     Isolators and the Docker launcher need the agent ID. A recovering agent has the ID at start-up,
     but a new agent can set them up only when it first registers.
@@ -97,7 +97,7 @@ class Registration:
             port_file.unlink(missing_ok=True)
 
     def _adopt(self, agent_id: str) -> None:
-        """Take the ID of a new agent, and set up the components that were waiting for it."""
+        """Store a newly assigned agent ID, and set up the components that need the ID."""
         self.agent_id = agent_id
         isolators = self.create_isolators()
         assert self.launcher is not None

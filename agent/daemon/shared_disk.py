@@ -1,4 +1,4 @@
-"""Connect the sandbox collector to everything else that stores tenants' data on the disk."""
+"""Connect the sandbox garbage collector to the other components that use the same disk."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def start_sandboxes(
     fetcher: Fetcher,
     images: ImageStore | None,
 ) -> None:
-    """Start sandbox collection, which makes room whenever the agent or a pull lacks space."""
+    """Start sandbox garbage collection, which frees disk space for the agent and image pulls."""
     loop, state = asyncio.get_running_loop(), shell.core.state
     users = Users(switch=base.flags.switch_user)
 
@@ -49,7 +49,8 @@ def start_sandboxes(
         loop.call_soon_threadsafe(kill, victim.container.parts[-1], why)
 
     def stored() -> set[Stored]:
-        # The fetcher cache has its own limit, and shrinks first on a full disk.
+        # Never count the fetcher cache as over its allocation. The cache has its own size limit,
+        # and is shrunk first on a full disk.
         cache = Stored(fetcher.cache.directory, allocated_bytes=math.inf)
         volumes = stored_volumes(base.work_dir, state.total)
         return {cache, *volumes, *(images.stored() if images else ())}

@@ -80,8 +80,9 @@ class Shutdown:
     def shut_down_by_master(self, reason: str) -> None:
         """Exit with an error because the master shut this agent down.
 
-        The id stays in the checkpoint, so that a supervisor's restart does not rejoin the cluster
-        as a new agent. That takes an explicit `--recover cleanup`, except after maintenance.
+        The id stays in the checkpoint, so that an automatic restart, such as by systemd, does not
+        rejoin the cluster as a new agent. Rejoining requires an explicit `--recover cleanup`,
+        except after maintenance.
         """
         if self.failure is None:
             text = f"the master shut down this agent: {reason}; its tasks have ended"
@@ -94,14 +95,14 @@ class Shutdown:
         self.exit_now()
 
     def exit_now(self) -> None:
-        """Let the daemon go on to its clean-up. Idempotent."""
+        """Resolve `ended`, so that the daemon cleans up and exits. Idempotent."""
         if not self.ended.done():
             self.ended.set_result(None)
 
     # --- Clean-up steps, in the order in which they run ------------------------------------------
 
     async def leave_master(self) -> None:
-        """Unregister after a graceful stop. If tasks are kept, only close the shell."""
+        """Unregister after a graceful stop. If tasks keep running, only close the `Shell`."""
         if self.keep_tasks:
             if self.shell is not None:
                 self.shell.close()
@@ -112,7 +113,7 @@ class Shutdown:
             await self.link.finish(last, UNREGISTER_TIMEOUT_S)
 
     async def close_launchers(self, launcher: Launcher, docker: DockerLauncher | None) -> None:
-        """Detach from the containers if tasks are kept, or else kill them."""
+        """Detach from the containers if `keep_tasks` is set. Otherwise, kill the containers."""
         if not self.started and not self.stop_requests and self._tasks_on_exit == "keep":
             self.keep_tasks = True  # a failed start must not kill running tasks
         if docker is not None:

@@ -57,7 +57,8 @@ def environment_of(
 ) -> dict[str, str]:
     """Build a task's environment from the executor's (`inherited`). Raises InvalidValue."""
     dropped = _EXECUTOR_ONLY | environment.port_variables(executor.resources).keys()
-    # A task can run as another user than its executor.
+    # Do not inherit user-specific variables, because a task can run as a different user from its
+    # executor.
     personal = {*LOGIN_VARIABLES, temp_dirs.VARIABLE}
     dropped |= personal - environment.command_variables(executor.command).keys()
     base = {name: value for name, value in inherited.items() if name not in dropped}

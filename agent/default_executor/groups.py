@@ -130,7 +130,10 @@ class Groups:
             self._kill(task, _grace_s(task.info) if grace_s is None else grace_s)
 
     def shut_down(self, grace_s: float) -> None:
-        """Kill all tasks with the given grace period, or with their own if they have a `stop`."""
+        """Kill all tasks within `grace_s`.
+
+        A task that sets `kill_policy.stop` gets its own grace period instead.
+        """
         for task in list(self._tasks.values()):
             has_own = task.info.kill_policy.HasField("stop")
             self._kill(task, _grace_s(task.info) if has_own else grace_s)

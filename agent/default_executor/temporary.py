@@ -11,16 +11,20 @@ from agent.os_level.users import User
 
 
 class MemberTempDirs:
-    """Subdirectories of the executor's temporary directory."""
+    """Gives each task of a task group a subdirectory of the executor's temporary directory."""
 
     def __init__(self, work_dir: str, container_id: str) -> None:
         self._work_dir = work_dir
         self._container_id = container_id
 
     def create(self, task_id: str, user: User) -> dict[str, str]:
-        """Create a task's directory and return its variables. Raises OSError."""
+        """Create a task's temporary directory, and return its environment variables.
+
+        Raises OSError.
+        """
         parts = temp_dirs.parts_of(self._container_id, task_id)
-        # The executor may have no directory, and an earlier task of this ID may have left one.
+        # Both errors are harmless: the executor may have no temporary directory, or an earlier task
+        # with this ID may have left its directory behind.
         with contextlib.suppress(FileNotFoundError, FileExistsError):
             temp_dirs.create(self._work_dir, parts, user)
         return temp_dirs.variables(self._work_dir, parts, user)

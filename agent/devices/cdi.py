@@ -17,7 +17,7 @@ T = TypeVar("T")
 # Marks a device number or file mode that the CDI file omits, to be read from the host.
 UNSET: Final = -1
 MAX_ENTRIES: Final = 4 * MAX_DEVICES
-# Valid edits that the agent cannot apply.
+# Fields of `containerEdits` that are valid CDI but that the agent does not support.
 _UNSUPPORTED: Final = ("intelRdt", "netDevices")
 _STAGES: Final = "prestart|createRuntime|createContainer|startContainer|poststart|poststop"
 
@@ -34,13 +34,13 @@ class Entry:
 
 
 def kind_of(document: object) -> str:
-    """Return the kind that a document describes. Raises InvalidValue."""
+    """Return a CDI document's kind, such as "nvidia.com/gpu". Raises InvalidValue."""
     kind = document.get("kind") if isinstance(document, dict) else None
     return _text("kind", kind, KIND.pattern, "VENDOR/CLASS")
 
 
 def parse(document: object) -> list[Entry]:
-    """Return a document's entries. Raises InvalidValue, also for edits that cannot be applied."""
+    """Return a CDI document's entries. Raises InvalidValue if it is invalid or unsupported."""
     fields = _fields("", document, "cdiVersion kind annotations devices containerEdits")
     _text("cdiVersion", fields.get("cdiVersion"), r"v?[01]\.\d+\.\d+", "0.x.y or 1.x.y")
     shared = _edits("containerEdits", fields.get("containerEdits", {}))
@@ -85,9 +85,10 @@ def distinct(entries: Iterable[Entry], resolve: Callable[[str], str]) -> list[li
 
 
 def _units(entries: list[Entry]) -> list[list[Entry]]:
-    """Split entries with the same nodes into slots, if their names differ only in a final number.
+    """Group CDI entries that share the same device nodes into separately assignable devices.
 
-    Any other names, such as an index and a UUID, are aliases of one unit.
+    Names that differ only in a trailing number, such as "slot0" and "slot1", are separate devices.
+    Any other names, such as an index and a UUID, are aliases of one device.
     """
     stems = {re.sub(r"\d+$", "#", each.name) for each in entries}
     if len(stems) == 1 and not is_uuid(entries[0].name):
@@ -102,7 +103,7 @@ def _edits(where: str, value: object) -> Edits:
         mounts=_list(where, fields, "mounts", _mount),
         env=dict(each.split("=", 1) for each in _list(where, fields, "env", _variable)),
         hooks=_list(where, fields, "hooks", _hook),
-        # CDI never grants the root group.
+        # Drop GID 0, because CDI never grants the root group.
         groups=tuple(filter(None, _list(where, fields, "additionalGids", _number))),
     )
 
@@ -121,7 +122,7 @@ def _node(where: str, value: object) -> Node:
         type="c" if kind == "u" else kind,
         major=numbers.get("major", UNSET),
         minor=numbers.get("minor", 0),
-        # Cgroups do not control a FIFO.
+        # A FIFO ("p") needs no permissions, because the device cgroup does not control FIFOs.
         permissions="" if access == "none" or kind == "p" else access,
         file_mode=numbers.get("fileMode", UNSET),
         uid=numbers.get("uid"),

@@ -17,7 +17,7 @@ from agent.devices import cdi, documents
 from mesos_py.errors import InvalidValue
 
 MAX_FILES: Final = 256
-# Includes a common mistake, so that it is reported.
+# CDI does not allow ".yml". Such files are listed anyway, so that the mistake is reported.
 _SUFFIXES: Final = (".json", ".yaml", ".yml")
 # A mount in these directories may be missing, because it is the socket of an optional service such
 # as nvidia-persistenced.
@@ -45,7 +45,7 @@ class Discovery:
     ) -> None:
         """Look for the CDI kind of each resource in `kinds`.
 
-        Without `mounts`, a device is usable even if the files that it would mount are missing.
+        If `mounts` is false, a device is usable even if the files that it would mount are missing.
         """
         self._mounts = mounts
         self.errors: list[str] = []
@@ -59,7 +59,10 @@ class Discovery:
         self._numbers: dict[str, DeviceNumber] = {}
 
     def scan(self) -> Inventory:
-        """Return every device seen so far, in order of discovery, with its current problem."""
+        """Rescan, and return every device seen so far, in order of discovery.
+
+        A device that is missing or unusable has its `problem` set.
+        """
         self.errors, self.skipped_mounts = [], set()
         listings = [self._list(Path(each).resolve()) for each in self._directories]
         self._files = {path: self._read(path) for paths in listings for path in paths}
@@ -73,7 +76,8 @@ class Discovery:
             for entry in entries.values():
                 self._remember_numbers(entry)
             for group in cdi.distinct(entries.values(), os.path.realpath):
-                # Keep the name under which the device may already be assigned.
+                # Prefer the name from earlier scans, because a container may hold the device under
+                # that name.
                 group.sort(key=lambda each: f"{kind}={each.name}" not in self._devices)
                 device = self._device(resource, kind, group)
                 found[device.name] = device
@@ -109,7 +113,7 @@ class Discovery:
             return _File(stamp, error=str(error))
 
     def _entries(self, kind: str, paths: Sequence[Path]) -> dict[str, cdi.Entry]:
-        """Return one directory's entries by name, except those that it defines twice."""
+        """Return one directory's CDI entries by name, omitting names that are defined twice."""
         entries: dict[str, cdi.Entry] = {}
         origins: dict[str, Path] = {}
         for path in paths:
@@ -142,7 +146,7 @@ class Discovery:
             return replace(device, problem=f"{error.filename}: {error.strerror}")
 
     def _check(self, edits: Edits) -> Edits:
-        """Complete the edits from the host. Raises OSError if something required is missing."""
+        """Fill in CDI edits from the host's files. Raises OSError if a required file is missing."""
         nodes, mounts = tuple(map(_check_node, edits.nodes)), []
         for mount in edits.mounts if self._mounts else ():
             try:
@@ -156,13 +160,14 @@ class Discovery:
 
 def _check_node(node: Node) -> Node:
     if node.type == "p":
-        # The runtime creates a new FIFO, so the host needs none.
+        # The container runtime creates the FIFO, so it need not exist on the host.
         mode = 0o666 if node.file_mode == cdi.UNSET else node.file_mode & 0o777
         return replace(node, major=0, minor=0, file_mode=mode)
     status = Path(node.host_path).stat()
     if not (stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode)):
         raise OSError(0, "Not a device node", node.host_path)
-    # The file's numbers may be stale: some drivers get a new major number at each boot.
+    # Use the host's device numbers rather than the CDI file's, because some drivers get a new major
+    # number at each boot.
     return replace(
         node,
         type="b" if stat.S_ISBLK(status.st_mode) else "c",

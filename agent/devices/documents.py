@@ -1,4 +1,4 @@
-"""Read a JSON or YAML file within fixed limits."""
+"""Read a JSON or YAML file with limits on its size and nesting depth."""
 
 from __future__ import annotations
 
@@ -43,7 +43,8 @@ def _load_yaml(data: bytes) -> object:
     sizes: dict[str | None, int] = {}
     parents: list[tuple[str | None, int]] = []
     try:
-        # Measure first: deep nesting overflows the C loader's stack, and aliases can multiply.
+        # Check the depth and size before loading. Deep nesting overflows the C loader's stack, and
+        # YAML aliases can expand exponentially.
         for event in yaml.parse(data, loader):
             count += sizes.get(event.anchor, 1) if isinstance(event, yaml.AliasEvent) else 1
             if isinstance(event, yaml.CollectionStartEvent):
@@ -54,6 +55,6 @@ def _load_yaml(data: bytes) -> object:
             if len(parents) > MAX_DEPTH or count > MAX_VALUES:
                 raise ValueError(f"has more than {MAX_DEPTH} levels or {MAX_VALUES} values")
         return yaml.load(data, loader)
-    # A value that does not fit its explicit tag raises one of the built-in errors.
+    # PyYAML raises built-in exceptions for a value that does not match its explicit tag.
     except (yaml.YAMLError, LookupError, AttributeError, TypeError) as error:
         raise ValueError(f"is not valid YAML: {' '.join(str(error).split())}") from None

@@ -35,7 +35,7 @@ class DeviceFlags:
 
 
 def parse_kinds(items: Sequence[str]) -> dict[str, str]:
-    """Parse `--devices` into the CDI kind, or "", of each resource. Raises InvalidValue."""
+    """Parse `--devices` into a map from resource to CDI kind ("" if none). Raises InvalidValue."""
     kinds: dict[str, str] = {}
     for item in items:
         resource, equals, kind = (part.strip() for part in item.partition("="))

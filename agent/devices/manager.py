@@ -1,4 +1,4 @@
-"""Turn `--devices` into resources, and keep the core's inventory current."""
+"""Turn `--devices` into resources, and keep the agent's list of devices up to date."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class DeviceManager:
     """The agent's devices. Call `detect` and `check` once, then `scan` for each update."""
 
     def __init__(self, flags: DeviceFlags, *, enforced: bool, runs_images: bool = True) -> None:
-        """Parse the flags. `enforced` tells whether host processes get cgroups."""
+        """Parse the flags. `enforced` is whether cgroups restrict host tasks' access to devices."""
         self.settings = DeviceSettings(parse_kinds(flags.devices), enforced)
         self._cdi = {name: kind for name, kind in self.settings.kinds.items() if kind}
         self._directories = flags.cdi_spec_dirs if self._cdi else ()
@@ -36,13 +36,17 @@ class DeviceManager:
         self._counts = Counter(each.resource for each in self.scan().devices)
         records = read_checkpoint() if self._cdi else []
         if any(each.kind is Kind.CONTAINER for each in records) and (own := agent_record(records)):
-            # A lost device or CDI file must not keep the agent from recovering its tasks.
+            # Keep at least the previous device counts, so that a lost device or CDI file does not
+            # prevent the agent from recovering its tasks.
             before = Resources.from_proto("resources", own.info.resources).plain.scalars
             self._counts |= Counter({name: before.get(name, 0) // MILLI for name in self._cdi})
         return dict(self._counts)
 
     def check(self, resources: Resources) -> None:
-        """Raise InvalidValue unless the devices cover `resources`. Warn if they are unprotected."""
+        """Raise InvalidValue if `resources` lists more devices than the agent has.
+
+        Logs a warning if tasks can open devices that are not assigned to them.
+        """
         kinds, plain = self.settings.kinds, resources.plain
         for name, kind in kinds.items():
             count, found = plain.scalars.get(name, 0) / MILLI, self._counts[name]
@@ -74,7 +78,7 @@ class DeviceManager:
         return "; ".join([text, *self._discovery.errors[:3]])
 
     def scan(self) -> Inventory:
-        """Read the CDI files, and log the problems that have appeared or gone."""
+        """Read the CDI files and return the devices. Log each new or resolved problem."""
         inventory = self._discovery.scan()
         missing = (f"{each.name}: {each.problem}" for each in inventory.devices if each.problem)
         problems = {*self._discovery.errors, *missing}

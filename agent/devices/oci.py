@@ -11,8 +11,8 @@ from agent.core.state.device_edits import Edits, Hook, Mount, Node
 def apply_edits(config: dict[str, Any], edits: Edits) -> None:
     """Add `edits` to a config.json in place, replacing entries with the same name or path.
 
-    Call this last: nodes default to the process's user, and their cgroup rules must follow the
-    rule that denies all devices.
+    Call this last: device nodes are owned by the process's user by default, and their cgroup rules
+    must come after the rule that denies all devices.
     """
     process = config.setdefault("process", {})
     if edits.env:
@@ -26,7 +26,7 @@ def apply_edits(config: dict[str, Any], edits: Edits) -> None:
     if edits.mounts:
         mounts = {each["destination"]: each for each in config.get("mounts", ())}
         mounts |= {each.container_path: _mount(each) for each in edits.mounts}
-        # A parent that is mounted later would hide its children.
+        # Mount parent directories first, because a later mount would hide the mounts below it.
         order = sorted(mounts, key=lambda path: len(PurePosixPath(path).parts))
         config["mounts"] = [mounts[path] for path in order]
     for hook in edits.hooks:

@@ -29,9 +29,9 @@ _MAX_LINK: Final = 4095
 _SPECIAL: Final = stat.S_ISUID | stat.S_ISGID
 _ZIP_MEMBER_SIGNATURE: Final = b"PK\x03\x04"
 _ZIP_END_SIGNATURE: Final = b"PK\x05\x06"
-# The size of a zip's end record, which only the archive's comment may follow.
+# The size of a zip's end-of-central-directory record. Only the archive's comment may follow it.
 _ZIP_END_BYTES: Final = 22
-# In an end record, this offset means that the real one is in the ZIP64 record.
+# This central directory offset is a placeholder: the real offset is in the ZIP64 record.
 _ZIP64_OFFSET: Final = 0xFFFFFFFF
 
 
@@ -166,8 +166,8 @@ class _Writer:
                 write_all(fd, data)
                 self.bytes += len(data)
                 self._progress(self.entries, self.bytes)
-            # A job's files have an mtime of 0, which is not applied: a constant time would make
-            # HTTP caches miss changes.
+            # Do not apply an mtime of 0, which all of a job's `files` have. With a constant mtime,
+            # HTTP caches would not notice changed files.
             if self._exact and mtime:
                 os.utime(fd, (mtime, mtime))
         finally:
@@ -252,7 +252,7 @@ class _Zstd:
 
 
 class _StrictTarInfo(tarfile.TarInfo):
-    """A `TarInfo` that raises on a damaged header, which `tarfile` would treat as the end."""
+    """A `TarInfo` that raises on a damaged header, where `tarfile` would silently stop reading."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile, /) -> Self:
@@ -296,8 +296,9 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
 def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
     """Return whether the zip that `zipfile` found is only a member of another archive.
 
-    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Other
-    data on one side only is normal: an executable zip starts with a script.
+    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Extra
+    data only before or only after a zip is normal, such as the script that starts an executable
+    zip.
     """
     start = min((each.header_offset for each in archive.infolist()), default=archive.start_dir)
     source.seek(0)
@@ -306,7 +307,8 @@ def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
     end = source.read(_ZIP_END_BYTES)
     if not end.startswith(_ZIP_END_SIGNATURE):
         return start > 0
-    # The outer zip may be cut exactly after the inner one, whose offsets count from its own start.
+    # The outer zip may be truncated exactly at the end of the inner zip. The inner zip's recorded
+    # offsets then differ from the actual positions in the file.
     directory_offset = int.from_bytes(end[16:20], "little")
     is_shifted = directory_offset not in (archive.start_dir, _ZIP64_OFFSET)
     return starts_as_zip and start > 0 and is_shifted

@@ -20,7 +20,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
-# (uid or the user name of an upload, URI, expected checksum)
+# A cache key: (owner, URI, expected checksum). The owner is a uid, or a user name for an upload.
 Key: TypeAlias = tuple[str, str, tuple[str, str] | None]
 _DIRECTORY_MODE: Final = 0o700
 
@@ -192,7 +192,10 @@ class Cache:
         entry.size = size
 
     def _usable_bytes(self) -> int:
-        """Return the capacity, which shrinks on a full disk because no quota covers the cache."""
+        """Return the cache's size limit, capped at half of the disk space available to it.
+
+        The cap is needed because no disk quota covers the cache.
+        """
         stored = sum(entry.size for entry in self._entries.values() if entry.ready)
         return min(self.capacity_bytes, (shutil.disk_usage(self.directory).free + stored) // 2)
 
@@ -205,7 +208,10 @@ class Cache:
     def _victims(
         self, needed: int, used: Counter[str], requester: str = "", share: int = 0
     ) -> list[Key]:
-        """Choose entries to evict. Tenants within `share` are spared, except for `requester`."""
+        """Choose cache entries to evict in order to free `needed` bytes.
+
+        Tenants that use at most `share` bytes keep their entries, except for `requester`.
+        """
         unused: dict[str, deque[Key]] = {tenant: deque() for tenant in used}
         for key, entry in self._entries.items():
             if entry.ready and not entry.used_by:

@@ -41,7 +41,8 @@ from mesos_py.v1.transfer_pb2 import GetUploadRequest
 
 log = logs.get("agent.fetcher")
 
-# The slots for each kind of work, which are divided among the tenants.
+# The concurrency limit for each of: URI downloads, upload transfers and unpacking. Tenants share
+# each limit evenly.
 MAX_CONCURRENT: Final = 8
 # Agent variables that the subprocess needs: proxies, certificates, locale and Hadoop.
 _INHERITED_ENV: Final = (
@@ -212,13 +213,14 @@ class Fetcher:
                 raise
 
     async def _from_cache(self, owner: int | str, item: Item, fill: Fill, turns: Turns) -> Lease:
-        """Lease the item, sharing the download of any other task that needs it."""
+        """Return a cache `Lease` on an item. Tasks that need the same item share one download."""
         turns.working_on(item)
         while True:
             try:
                 return await self.cache.get(_key(owner, item), fill, turns.tenant)
             except OutOfTime as error:
-                # The task that was downloading may have had less time left than this one.
+                # If another task's download timed out, retry, provided that this task has more time
+                # left than the failed download took.
                 if error.turns is turns or error.spent_s >= turns.left_s:
                     raise
                 turns.left_s -= error.spent_s
@@ -293,7 +295,7 @@ class Fetcher:
         destination: _Destination,
         reservation: Reservation | None,
     ) -> None:
-        """Run a job in a subprocess. Raises `FetchFailed`, `NotCacheable` or `OutOfTime`."""
+        """Run a fetch job in a subprocess. Raises `FetchFailed`, `NotCacheable` or `OutOfTime`."""
         remote = [item for item in job["items"] if item["source"] is None]
         slots, turns = self._uri_slots if remote else self._unpack_slots, destination.turns
         async with turns.take(slots, (remote or job["items"])[0]):

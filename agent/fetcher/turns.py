@@ -1,4 +1,4 @@
-"""The time that one fetch spends queueing for slots and working in them."""
+"""The timeout of a fetch, which excludes the time spent waiting for a concurrency slot."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class OutOfTime(Exception):
 
 
 class Turns:
-    """The steps of one fetch. They share a timeout, which does not run while a step is queued.
+    """Tracks the timeout that all steps of one fetch share. Time in a queue does not count.
 
     Attributes:
         shown: The redacted URI that the fetch is working on.
@@ -42,7 +42,10 @@ class Turns:
 
     @contextlib.asynccontextmanager
     async def take(self, slots: FairSlots, item: Item) -> AsyncIterator[None]:
-        """Hold a slot for a step that begins with `item`. Raises OutOfTime."""
+        """Acquire a concurrency slot, and run the block under the timeout. Raises OutOfTime.
+
+        `item` is the first file that the block works on, for progress messages.
+        """
         loop = asyncio.get_running_loop()
         queued = f"waiting for a free fetcher for {item['shown']}"
         async with slots.hold(self.tenant, lambda: self._report(queued)):

@@ -1,4 +1,4 @@
-"""Download of uploads from the leader.
+"""Download the files that a client has uploaded to the leading master.
 
 This runs in the agent, because the fetcher subprocess must not have the agent's credentials.
 """
@@ -30,7 +30,7 @@ UploadSource: TypeAlias = Callable[[GetUploadRequest], AsyncGenerator[UploadChun
 async def from_leader(
     detector: Detector, identity: Identity, request: GetUploadRequest
 ) -> AsyncGenerator[UploadChunk, None]:
-    """Make one GetUpload call, on a connection of its own so that pings do not queue behind it."""
+    """Stream an upload from the leader, on a separate connection so that pings are not delayed."""
     from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
     reuse_response_buffers()
@@ -53,8 +53,9 @@ async def download(
 ) -> None:
     """Write an upload to `fd`, resuming after a failover. Raises MesosPyError or OSError.
 
-    A new leader lacks the upload until its client sends it again, so this waits for as long as a
-    leader has received something within `stall_s`. `announced` gets the size before each write.
+    After a failover, the client must send the upload again to the new leader. This function waits
+    for that transfer, and fails after `stall_s` without progress. `announced` is called with the
+    upload's total size before each write.
     """
     loop = asyncio.get_running_loop()
     until_s, received = loop.time() + stall_s, 0
@@ -66,7 +67,8 @@ async def download(
                     announced(chunk.size)
                     if (data := chunk.data) or chunk.received != received:
                         until_s, received = loop.time() + stall_s, chunk.received
-                    # The caller closes `fd` on cancellation, while the thread may still run.
+                    # Give the thread a duplicate of `fd`, because a cancelled caller closes `fd`
+                    # while the thread may still be writing.
                     await asyncio.shield(loop.run_in_executor(None, _write, os.dup(fd), data))
                     request.offset += len(data)
                     if request.offset >= chunk.size:

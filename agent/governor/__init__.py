@@ -1,4 +1,4 @@
-"""Adjusts the cgroups of running containers by what they use, for every containerizer.
+"""The governor, which adjusts containers' CPU weights and process limits to their actual usage.
 
 loop        runs the two policies four times per second
 cpu         gives services precedence while they stay within their allocation

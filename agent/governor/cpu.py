@@ -1,7 +1,7 @@
 """Raise a service's CPU weight while it stays within its allocation.
 
-`cpu.idle` on batch containers would protect services too, but all idle cgroups weigh the same, so
-batch tasks would no longer share by their allocations.
+`cpu.idle` on batch containers would protect services too, but all idle cgroups have the same
+weight, so batch tasks would no longer get CPU time in proportion to their allocations.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from agent.isolation.cgroups.files import CgroupError, Group
 from agent.isolation.cgroups.stat_parsing import number, parse_keyed
 from mesos_py.resources.vector import MILLI
 
-# A higher factor would starve batch work when processes outside the agent take some of the cores.
+# The multiplier for a service's CPU weight. A higher value would starve batch work when processes
+# outside the agent use some of the cores.
 FACTOR: Final = 50
 
 
@@ -37,7 +38,7 @@ class _Account(NamedTuple):
 
 
 class ServicePrecedence:
-    """Raises and restores the weights of services. Methods block."""
+    """Raises and restores the cgroup CPU weights of services. Methods block."""
 
     def __init__(self, usable_cpus: float, offered_cpus: float) -> None:
         self._usable_cpus = usable_cpus
@@ -50,24 +51,25 @@ class ServicePrecedence:
         return len(self._raised)
 
     def recover(self, members: Sequence[Member]) -> None:
-        """Take over the containers of the agent's previous run."""
+        """Track recovered containers, whose threads may still be set to SCHED_IDLE."""
         self._hogs.recover(group for each in members for group in each.cgroups("cpu")[:1])
 
     def adjust(self, members: Sequence[Member], now_s: float) -> None:
-        """Charge the services for their CPU time, and set their weights."""
+        """Measure each service's CPU use, and raise its weight if it is within its allocation."""
         has_service = any(each.is_service for each in members)
         chosen = (
             {e.cgroups("cpu")[0]: e for e in self._choose(members, now_s)} if has_service else {}
         )
         self._accounts = {key: each for key, each in self._accounts.items() if each.at_s == now_s}
         for group in self._raised.keys() - chosen.keys():
-            # Any container may have exited meanwhile.
+            # Ignore errors, because the container may have exited and its cgroup may be gone.
             with contextlib.suppress(CgroupError):
                 self._restore(group)
         for group, member in chosen.items():
             with contextlib.suppress(CgroupError):
                 self._raise(group, member.milli_cpus)
-        # Mark hogs only when running as root, because only root can undo SCHED_IDLE.
+        # Set CPU-bound containers to SCHED_IDLE only when running as root, because only root can
+        # undo that policy.
         others = members if chosen and not os.geteuid() else ()
         rivals = {g: e.milli_cpus for e in others for g in e.cgroups("cpu")[:1] if g not in chosen}
         self._hogs.adjust(rivals, now_s)
@@ -80,9 +82,9 @@ class ServicePrecedence:
         for each in members:
             if each.cgroups("cpu") and (accounted := each.cgroups("cpuacct")):
                 parents[accounted[1]].append(each)
-        # Docker containers have a separate parent cgroup. A service with a raised weight takes most
-        # of its parent's CPU time, which would starve its siblings if the other parent contains a
-        # hog.
+        # Docker containers and other containers have separate parent cgroups. If one parent exceeds
+        # its CPU budget, raise no weights under the other parent. A raised service there would take
+        # most of its parent's reduced CPU time and starve its siblings.
         hogs = {
             parent
             for parent, below in parents.items()
@@ -98,7 +100,7 @@ class ServicePrecedence:
         ]
 
     def _charge(self, group: Group, cpus: float, now_s: float) -> bool:
-        """Charge a cgroup for its use since the last call. Return whether it is within budget."""
+        """Deduct a cgroup's recent CPU time from its `Budget`. Return True if within budget."""
         if (used_s := _cpu_seconds(group)) is None:
             return False
         last = self._accounts.get(group) or _Account(Budget(cpus * BURST_S), used_s, now_s)
@@ -109,9 +111,11 @@ class ServicePrecedence:
     def _raise(self, group: Group, milli_cpus: int) -> None:
         is_v1 = group.has("cpu.shares")
         name, convert = ("cpu.shares", cpu.shares) if is_v1 else ("cpu.weight", cpu.weight)
-        # Even the smallest service needs a whole core while it answers a request.
+        # Count at least one CPU, because even a small service needs a whole core while it answers a
+        # request.
         raised = convert(FACTOR * max(milli_cpus, MILLI))
-        # A resize or a reload of systemd overwrites the weight, so it is read each time.
+        # Read the weight every time, because resizing the container or reloading systemd overwrites
+        # it.
         current, known = int(group.read(name)), self._raised.get(group)
         if known is not None and current == known.raised:
             normal = known.normal

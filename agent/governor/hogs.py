@@ -1,8 +1,9 @@
 """Mark the threads of CPU hogs with SCHED_IDLE, so that services wake up on the hogs' cores.
 
-Weights only divide one core. When all cores are busy, the kernel may queue a waking service behind
-another service, unless it finds a core with only SCHED_IDLE threads. The policy of a thread does
-not change the weight of its cgroup, so a hog keeps its share.
+A hog is a container with more runnable threads than allocated CPUs. Cgroup weights divide the time
+on each core, but do not decide where a thread wakes up. When all cores are busy, the kernel may
+queue a waking service behind another service, unless it finds a core with only SCHED_IDLE threads.
+The policy of a thread does not change the weight of its cgroup, so a hog keeps its share.
 """
 
 from __future__ import annotations
@@ -18,9 +19,11 @@ from typing import Final
 from agent.isolation.cgroups.files import Group
 from mesos_py.resources.vector import MILLI
 
-# A marked container is examined again after this time. Its new threads inherit the policy.
+# The interval for rechecking a container that is set to SCHED_IDLE. It can be long, because new
+# threads inherit the policy.
 RECHECK_S: Final = 5.0
-# Bounds the time of one call on a large host. The next call continues with the other containers.
+# The number of threads after which one `adjust` call stops. The next call continues with the
+# remaining containers.
 _MAX_THREADS: Final = 500
 # The value of RLIMIT_NICE that allows the default priority, and nothing higher.
 _NICE_ZERO: Final = 20
@@ -28,18 +31,21 @@ _CAP_SYS_NICE: Final = 1 << 23
 
 
 class Hogs:
-    """Finds the containers with more runnable threads than CPUs. Methods block."""
+    """Sets SCHED_IDLE on containers with more runnable threads than CPUs. Methods block."""
 
     def __init__(self) -> None:
         self._marked: set[Group] = set()
         self._due_s: dict[Group, float] = {}
 
     def recover(self, groups: Iterable[Group]) -> None:
-        """Treat containers as marked, because an agent that crashed may have marked them."""
+        """Assume that these cgroups use SCHED_IDLE, which a crashed agent may have left set."""
         self._marked.update(groups)
 
     def adjust(self, rivals: Mapping[Group, int], now_s: float) -> None:
-        """Mark the hogs among `rivals`, given with their milli-CPUs, and unmark all others."""
+        """Set SCHED_IDLE on the CPU hogs among `rivals`, and clear it on all other containers.
+
+        `rivals` maps each cgroup that competes with a service to its allocation in milli-CPUs.
+        """
         for group in self._marked - rivals.keys():
             self._unmark(group)
         self._due_s = {group: self._due_s.get(group, 0.0) for group in rivals}
@@ -55,7 +61,8 @@ class Hogs:
                 _change_policy(threads, os.SCHED_OTHER, os.SCHED_IDLE)
             elif group in self._marked:
                 self._unmark(group)
-            # A container with many sleeping threads is costly, so it is examined less often.
+            # Examine containers with many threads less often, because each thread costs a read of
+            # /proc.
             self._due_s[group] = now_s + (
                 RECHECK_S if group in self._marked else len(threads) / 100
             )
@@ -67,7 +74,8 @@ class Hogs:
 
 def _threads(group: Group) -> list[int]:
     text = group.read_or_none("tasks") or group.read_or_none("cgroup.threads") or ""
-    # A thread of another PID namespace is listed as 0, which would mean the agent itself.
+    # Skip ID 0, which stands for a thread in another PID namespace. System calls would interpret 0
+    # as the calling thread.
     return [int(each) for each in text.split() if each != "0"]
 
 
@@ -80,9 +88,10 @@ def _is_runnable(thread: int) -> bool:
 
 
 def _allow_return(thread: int) -> bool:
-    """Let a thread leave SCHED_IDLE by itself, and return whether it can.
+    """Raise RLIMIT_NICE so that a thread may leave SCHED_IDLE. Return whether it may.
 
-    Otherwise `pthread_create` with an explicit policy would fail because of a neighbour.
+    Otherwise, setting SCHED_IDLE would break a task that calls `pthread_create` with an explicit
+    scheduling policy.
     """
     try:
         if 0 <= resource.prlimit(thread, resource.RLIMIT_NICE)[0] < _NICE_ZERO:

@@ -1,4 +1,4 @@
-"""Run the governor's policies on the agent's containers."""
+"""Periodically adjust the CPU weights and process limits of the agent's containers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ INTERVAL_S: Final = 0.25
 
 
 class Governor:
-    """Hands snapshots of the containers from the event loop to the policies' thread."""
+    """Adjusts containers' CPU weights and process limits in a background thread.
+
+    The thread works on snapshots of the containers that are taken on the event loop.
+    """
 
     def __init__(
         self,
@@ -40,11 +43,12 @@ class Governor:
         self._processes = ProcessShares()
         own = own_groups(SELF_CGROUP.read_text())
         self._mounts = choose_mounts(mounts_of(MOUNTINFO.read_text()), own)
-        # By container ID followed by task IDs, because an executor changes with its tasks.
+        # Keyed by (container ID, *task IDs), so that an entry is rebuilt when the executor's tasks
+        # change.
         self._members: dict[tuple[str, ...], Member] = {}
 
     def count(self, metrics: Metrics) -> None:
-        """Register the gauges."""
+        """Register the metrics about CPU weights and process limits."""
         metrics.watch(
             "containers_with_cpu_precedence",
             "Services that now have precedence on the CPU",
@@ -59,7 +63,8 @@ class Governor:
     async def run(self) -> None:
         """Adjust the cgroups until cancelled, and then restore their normal settings."""
         loop = asyncio.get_running_loop()
-        # The thread starts now, because none can start once the process IDs have run out.
+        # Start a dedicated thread now, because no thread can start once the process IDs have run
+        # out.
         with ThreadPoolExecutor(1, "governor") as thread:
             try:
                 await loop.run_in_executor(thread, self._recover, self._snapshot())
@@ -86,7 +91,7 @@ class Governor:
         return list(self._members.values())
 
     def _recover(self, members: list[Member]) -> None:
-        """Undo the restrictions of an agent that crashed."""
+        """Undo the process limits and CPU settings that a crashed agent may have left."""
         for each in members:
             lift(each)
         if self._precedence is not None:

@@ -1,4 +1,4 @@
-"""The governor's view of a running container."""
+"""The facts about a running container that are needed to adjust its CPU and process limits."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 @dataclass(frozen=True)
 class Member:
-    """A container with a main process. `pids_limit` is its configured limit, or 0."""
+    """A snapshot of a running container. `pids_limit` is its configured process limit, or 0."""
 
     container_id: str
     agent_id: str
@@ -36,7 +36,8 @@ class Member:
             except OSError:
                 return []
             paths = lineage(self.mounts, own, controller)
-            # Without the isolator, a task is in the agent's cgroup, which is not ours to change.
+            # Accept only a cgroup that was created for a container. Without the cgroups isolator, a
+            # task runs in the agent's own cgroup, which must not be changed.
             while len(paths) > 1 and not self._is_agents(Path(paths[1]).name):
                 del paths[0]
             self._cgroups[controller] = list(map(Group, paths)) if len(paths) > 1 else []
@@ -50,7 +51,7 @@ class Member:
 def member_of(
     executor: Executor, agent_id: str, pids_limit: int, mounts: Mapping[str, Mount]
 ) -> Member:
-    """Describe a container. `pids_limit` is the agent's flag."""
+    """Take a snapshot of a container. `pids_limit` is the value of `--cgroups-pids-limit`."""
     tasks = list(executor.tasks.values())
     infos = [each.info for each in tasks]
     resources = executor.resources if executor.custom else sum_of([*infos])
@@ -71,6 +72,10 @@ def member_of(
 
 
 def is_service(task: pb.TaskInfo) -> bool:
-    """Return whether a task is a service, also if its scheduler was written for Mesos."""
+    """Return whether a task is a service.
+
+    Schedulers written for Apache Mesos set no service label, so a health check or discovery info
+    also counts.
+    """
     is_declared = bool(unit_labels(task.labels).service)
     return is_declared or task.HasField("health_check") or task.HasField("discovery")

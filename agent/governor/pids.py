@@ -17,9 +17,9 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def tightest_pool(ancestors: Iterable[Group]) -> Pool:
-    """Return the limit with the fewest free process IDs, among the host's and these cgroups'."""
+    """Return the process limit with the fewest free PIDs, among the host and `ancestors`."""
     size = min(int(Path("/proc/sys/kernel", n).read_text()) for n in ("pid_max", "threads-max"))
-    # The fourth field is RUNNABLE/EXISTING, and counts threads.
+    # The fourth field of /proc/loadavg is RUNNABLE/TOTAL, and counts threads.
     used = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
     pools = [Pool(size, max(size - used, 0))]
     for group in ancestors:
@@ -41,7 +41,7 @@ class ProcessShares:
         return len(self._restricted)
 
     def adjust(self, members: Sequence[Member]) -> dict[str, Limitation]:
-        """Set the limits, and return what to report by container ID."""
+        """Update containers' process limits, and return new `Limitation` reports by container."""
         known = {each.container_id: each for each in members if each.cgroups("pids")}
         by_parent = {each.cgroups("pids")[1]: each for each in known.values()}
         pool = tightest_pool(g for each in by_parent.values() for g in each.cgroups("pids")[1:])
@@ -49,7 +49,7 @@ class ProcessShares:
         for name, each in known.items() if pool.is_scarce else ():
             counts[each.tenant][name] = _count(each.cgroups("pids")[0])
         limits, victims = self._rationing.restrict(pool, counts)
-        # Wait for earlier victims to release their processes before choosing more.
+        # Kill no more containers until the containers killed earlier have released their PIDs.
         if any(own.get(name) for own in counts.values() for name in self._victims):
             victims = []
         self._victims = victims or self._victims
@@ -70,7 +70,7 @@ class ProcessShares:
 
 
 def lift(member: Member) -> None:
-    """Raise a container's limit to the configured one."""
+    """Restore a container's `pids.max` to its configured value."""
     for group in member.cgroups("pids")[:1]:
         current = number(group.read_or_none("pids.max"))
         if current is not None and not 0 < member.pids_limit <= current:

@@ -1,7 +1,7 @@
 """Health checks of the work directory's file system.
 
-They run on the event loop, like checkpoint writes. A file system that hangs therefore stops the
-ping replies, and the master marks the agent unreachable.
+The checks run on the event loop, like checkpoint writes. A file system that hangs therefore stops
+the agent from answering pings, and the master marks the agent unreachable.
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ from mesos_py.errors import HostNotReady
 DIRECTORY: Final = "health"
 MIN_FREE_BYTES: Final = 256 << 20
 MIN_FREE_INODES: Final = 5000
-# Caps the defaults on small disks.
+# On a small disk, the default minimums are capped at this fraction of the capacity.
 _DEFAULT_FRACTION: Final = 0.05
-# Recovery needs more than the minimum, so that an agent at the limit does not flap.
+# A failing check passes again only at this multiple of the minimum, so that the agent's health does
+# not flap.
 _RECOVERY_FACTOR: Final = 1.1
 _RESERVE_FILES: Final = 16
 _RESERVE_FILE_BYTES: Final = 32 << 10
 
 
 class Disk:
-    """The file system of a work directory."""
+    """Checks that the work directory's file system is writable and has enough free space."""
 
     def __init__(self, work_dir: Path, flags: HealthFlags) -> None:
-        """Raise InvalidValue for a minimum that the file system can never meet."""
+        """Read the free-space minimums. Raises InvalidValue if the disk can never meet one."""
         self._work_dir = work_dir
         found = os.statvfs(work_dir)
         size = found.f_blocks * found.f_frsize
@@ -49,7 +50,7 @@ class Disk:
         return self._short_of_bytes or self._short_of_inodes
 
     def check_space(self) -> dict[str, str]:
-        """Return the results of the `disk_space` and `inodes` checks, with "" for a pass."""
+        """Return the error messages of the `disk_space` and `inodes` checks, "" for success."""
         try:
             found = os.statvfs(self._work_dir)
         except OSError:
@@ -101,7 +102,7 @@ class Disk:
             self._has_reserve = True
 
     def release_reserve(self) -> None:
-        """Free what `keep_reserve` set aside in an earlier run."""
+        """Delete the placeholder files of `keep_reserve`, which frees their space and inodes."""
         for path in _reserve_files(self._work_dir):
             with contextlib.suppress(OSError):
                 path.unlink()

@@ -1,7 +1,7 @@
 """Schedule the agent's health checks and publish their results.
 
-Only the agent's own checks decide its health. A failed launch merely makes them run early, so a
-user's bad tasks cannot take an agent out of service.
+Only the agent's own checks decide its health. A failed launch merely makes the checks run early, so
+a user's bad tasks cannot take an agent out of service.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.health")
 
-# Returns the problem, or "" if there is none.
+# A health check, which returns an error message, or "" if it passes.
 Check: TypeAlias = Callable[[], Coroutine[Any, Any, str]]
 
 CHECKS: Final = ("work_dir", "disk_space", "inodes", "launcher", "docker", "launches", "script")
@@ -29,24 +29,25 @@ _TIMEOUTS: Final = {
     "launches": "a test launch did not finish",
     "script": "the health script did not finish",
 }
-# A timeout is counted in slices, so that a pause of the whole host uses up only one of them.
+# A timeout is split into this many waits. If the whole host is suspended, only one wait expires, so
+# the check does not fail.
 _TIMEOUT_SLICES: Final = 10
 
 
 @dataclass(frozen=True)
 class Host:
-    """What the monitor needs from the rest of the agent."""
+    """The callbacks through which `HealthMonitor` uses the rest of the agent."""
 
-    # By name: "launcher", "launches", and optionally "docker" and "script".
+    # The health checks by name: "launcher", "launches", and optionally "docker" and "script".
     checks: Mapping[str, Check]
     agent_id: Callable[[], str]
     replace_launcher: Callable[[], None]
-    # Called after a change of `problems`.
+    # Called whenever `HealthMonitor.problems` changes.
     changed: Callable[[], None]
 
 
 class HealthMonitor:
-    """The agent's health. Use from the event loop.
+    """Runs the agent's health checks and keeps their results. Use from the event loop.
 
     Attributes:
         problems: The messages of the failing checks, by name.
@@ -99,7 +100,7 @@ class HealthMonitor:
         """Run all checks of the work directory."""
         results = self.disk.check_space()
         problem = self.disk.check_writable(self._host.agent_id()) or self._checkpoint_error
-        # A full disk already explains why writes fail.
+        # Do not report write failures separately if the disk is full.
         self._record({**results, "work_dir": "" if self.disk.is_short else problem})
 
     def on_checkpoint(self, error: str) -> None:
@@ -108,7 +109,7 @@ class HealthMonitor:
         self.check_disk()
 
     def diagnose(self, done: Callable[[str], None]) -> None:
-        """Check the host after a failed launch, then call `done` with its fault or ""."""
+        """Check whether the host caused a failed launch, and call `done` with the fault or ""."""
         self._failed_launches.append(done)
         self._launch_failed.set()
 
@@ -124,7 +125,7 @@ class HealthMonitor:
                 self._host.replace_launcher()
 
     async def _watch_launches(self) -> None:
-        """Run one test launch for each batch of failed launches, and repeat it while it fails."""
+        """Run a test launch after task launches fail, and repeat the test until it passes."""
         names = [name for name in ("launches", "docker") if name in self._host.checks]
         while True:
             again_s = self._flags.health_interval_s if "launches" in self.problems else None

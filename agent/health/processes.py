@@ -29,7 +29,10 @@ def check_script(path: Path) -> None:
 
 
 class ProcessChecks:
-    """Checks that return their problem, or "" if they pass. Cancelling one kills its process."""
+    """Health checks that go through the warden.
+
+    Each check returns an error message, or "" if it passes. Cancelling a check kills its process.
+    """
 
     def __init__(self, launcher: Launcher, work_dir: Path) -> None:
         self._launcher = launcher
@@ -44,7 +47,8 @@ class ProcessChecks:
 
     async def ping(self) -> str:
         """Wait for a reply from the warden."""
-        # Wardens of every release reject a probe of an unknown container, without forking.
+        # A probe of an unknown container serves as a ping: every warden version rejects it without
+        # forking.
         await self._launcher.run_probe("ping", pb.CommandInfo(value=""), None)
         return ""
 
@@ -54,7 +58,7 @@ class ProcessChecks:
         return problem and f"the health script failed: {problem}"
 
     async def launch(self) -> str:
-        """Start an empty command in a container. No task has any influence on its description."""
+        """Launch a no-op command in a test container, whose settings no task can influence."""
         container = Container(
             container_id=str(uuid.uuid4()),
             framework_id=DIRECTORY,
@@ -66,7 +70,8 @@ class ProcessChecks:
             info=None,
             labels={},
         )
-        # A plugin may reject containers by policy, which says nothing about the host.
+        # Skip isolator plugins, which may reject the test container by policy even on a healthy
+        # host.
         runner, name = self._launcher.isolator_runner.without_plugins(), container.container_id
         try:
             extra = await runner.run(name, lambda: runner.prepare(container))
@@ -93,6 +98,7 @@ class ProcessChecks:
         )
         outcome = await self._launcher.run_probe(name, command, template)
         if outcome.good is None:
-            # The warden may have been replaced meanwhile.
+            # Retry once if there is no result, because the warden may have been replaced during the
+            # probe.
             outcome = await self._launcher.run_probe(name, command, template)
         return "" if outcome.good else outcome.text

@@ -68,7 +68,7 @@ class Container:
         resources: Total resources of the executor and its initial tasks.
         info: The framework's ContainerInfo, or None if it set none.
         labels: The labels of the first task.
-        denied_devices: The `(type, major, minor)` of the agent's devices that it must not open.
+        denied_devices: The `(type, major, minor)` of each device that the task must not open.
     """
 
     container_id: str

@@ -46,7 +46,10 @@ class IsolatorRunner:
         return bool(self._isolators)
 
     def without_plugins(self) -> IsolatorRunner:
-        """Return a runner of the built-in isolators that never waits for a task's calls."""
+        """Return a runner with only the built-in isolators.
+
+        The runner has its own threads, so its calls never queue behind the calls for tasks.
+        """
         if self._without_plugins is None:
             self._without_plugins = IsolatorRunner(
                 [each for each in self._isolators if each.__module__.startswith("agent.isolation.")]

@@ -17,7 +17,10 @@ _NO_ID: Final = 0xFFFFFFFF
 def grant(
     file: str | int, access: int, *, uids: Collection[int] = (), gids: Collection[int] = ()
 ) -> None:
-    """Replace a file's ACL with its mode plus `access` for `uids` and `gids`. Raises OSError."""
+    """Replace a file's ACL, keeping its mode and granting `access` to `uids` and `gids`.
+
+    Raises OSError.
+    """
     mode = os.stat(file).st_mode  # noqa: PTH116
     group = mode >> 3 & 0o7
     entries = [

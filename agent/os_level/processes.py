@@ -71,7 +71,8 @@ class _Group:
         self.orphans: set[int] = set()
         # After SIGTERM, remaining processes may run until SIGKILL is requested.
         self.in_grace = False
-        # Whether other code sends the signals of the grace period.
+        # Set by `spare`: the caller, not this module, signals the processes during the grace
+        # period.
         self.is_spared = False
 
 
@@ -149,7 +150,10 @@ class Processes:
             self._signal_orphans(group, number)
 
     def spare(self, container_id: str) -> None:
-        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        """Start a container's grace period without sending a signal.
+
+        Its other processes may then outlive the main process until SIGKILL is requested.
+        """
         if (group := self._groups.get(container_id)) is not None:
             group.in_grace = group.is_spared = True
 

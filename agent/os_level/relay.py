@@ -89,7 +89,7 @@ def _fork(routes: dict[int, int], child_ends: list[int], stdin: StdinServer | No
 
 
 def _copy_until_closed(routes: dict[int, int], child_ends: list[int]) -> None:
-    """Copy until no process can write, and remove each finished source from `routes`."""
+    """Copy output until all writers have closed. Each source is removed from `routes` at EOF."""
     for fd in child_ends:
         os.close(fd)
     while routes:
@@ -97,7 +97,7 @@ def _copy_until_closed(routes: dict[int, int], child_ends: list[int]) -> None:
         for source in routes:
             selector.register(source, selectors.EVENT_READ)
         for key, _ in selector.select():
-            # A terminal without a writer gives EIO where a pipe gives no data.
+            # Treat an error as EOF, because reading a terminal that has no writer fails with EIO.
             with contextlib.suppress(OSError):
                 if _copy(key.fd, routes[key.fd]):
                     continue

@@ -1,6 +1,7 @@
-"""Choose the resolv.conf of a task on the agent's bridge, which cannot reach the host's loopback.
+"""Choose the resolv.conf of a task on the agent's bridge network.
 
-The warden imports this module, so its imports must stay small.
+Such a task cannot reach a name server on the host's loopback address. The warden imports this
+module, so its imports must stay small.
 """
 
 # ruff: noqa: PTH123
@@ -45,12 +46,12 @@ def _server(line: bytes) -> bytes:
 
 
 def _is_unreachable(address: bytes) -> bool:
-    # The bridge has no IPv6.
+    # The bridge network can reach neither the host's loopback addresses nor IPv6 addresses.
     return address.startswith((b"127.", b"0.")) or b":" in address
 
 
 def mount_for_process() -> None:
-    """Replace the calling process's resolv.conf if another file is better. Raises OSError."""
+    """Mount the file that `find` selects over this process's /etc/resolv.conf. Raises OSError."""
     found = find()
     if found is None or found[0] == DEFAULT:
         return

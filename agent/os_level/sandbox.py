@@ -24,10 +24,10 @@ LATEST: Final = "latest"
 # Sandbox subdirectories for task group members and for nested containers.
 TASKS: Final = "tasks"
 CONTAINERS: Final = "containers"
-# What a container writes to its image is in WORK_DIR/BUNDLES/CONTAINER_ID/UPPER.
+# A runc container's writable overlay layer is in WORK_DIR/BUNDLES/CONTAINER_ID/UPPER.
 BUNDLES: Final = "bundles"
 UPPER: Final = "upper"
-# The bundle of a set-up step or sidecar is named CONTAINER_ID+NAME.
+# The runc bundle of a set-up step or sidecar is named CONTAINER_ID+NAME.
 BUNDLE_SEPARATOR: Final = "+"
 # A container with set-up steps or sidecars has the directory WORK_DIR/SUPERVISORS/CONTAINER_ID.
 SUPERVISORS: Final = "supervisors"
@@ -99,7 +99,7 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
 
 
 def parent_mode(above: int) -> int:
-    """Return the mode for a new parent of sandboxes or volumes in the directory `above`.
+    """Return the mode for a new subdirectory of `above` that will hold sandboxes or volumes.
 
     If other users can search `above` but not list it, the same holds for the new directory.
     """

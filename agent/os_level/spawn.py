@@ -68,9 +68,10 @@ class StartRequest(TypedDict):
 
 
 def for_joining(request: StartRequest, pid: int) -> StartRequest:
-    """Return a copy of a started container's request that is valid for further processes.
+    """Return a copy of a container's start request for running more processes in the container.
 
-    The network isolator names the namespace by a descriptor, which it closes after the start.
+    The original request names the network namespace by a file descriptor that is closed after the
+    start. The copy names the namespace through the container's `pid`.
     """
     joining = request.copy()
     joining["namespaces"] = [
@@ -301,7 +302,7 @@ def _mount_resolver(request: StartRequest, stdio: Stdio) -> None:
         try:
             resolver.mount_for_process()
         except OSError as error:
-            # The task may not need DNS.
+            # Only warn, because the task may not need DNS.
             warning = f"mesos-py: warning: cannot replace {resolver.DEFAULT}: {error.strerror}\n"
             os.write(stdio[2], warning.encode())
 

@@ -1,7 +1,7 @@
 """The socket through which the agent writes to a task's stdin.
 
-The task's relay process serves it and counts the bytes, so a write can safely be repeated, even by
-a restarted agent. The warden imports this module, so its imports must stay small.
+The task's relay process serves the socket and counts the bytes received, so a write can safely be
+repeated, even by a restarted agent. The warden imports this module, so its imports must stay small.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ import termios
 from collections.abc import Iterator
 from typing import Final
 
-# Offset, end of input, rows and columns. The data follows.
+# The request header: byte offset, EOF flag, and terminal rows and columns. The data follows.
 REQUEST: Final = struct.Struct(">Q?HH")
-# Bytes received, and whether stdin is closed.
+# The reply: the total bytes received, and whether stdin is closed.
 REPLY: Final = struct.Struct(">Q?")
-# Fits the kernel's default socket buffer.
+# The maximum data per request, which fits the kernel's default socket buffer.
 MAX_DATA_BYTES: Final = 128 * 1024
 _PIPE_BYTES: Final = 512 * 1024
 _REQUEST_TIMEOUT_S: Final = 1.0
@@ -37,14 +37,14 @@ def short_address(path: str) -> Iterator[str]:
 
 
 class StdinServer:
-    """A listening socket that writes to the non-blocking `fd`. Raises OSError."""
+    """A Unix socket server that forwards input to a task's non-blocking `fd`. Raises OSError."""
 
     def __init__(self, path: str) -> None:
         self.fd = -1
         self._received = 0
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        # Remove the socket of an earlier attempt, since each entry of PATH is tried in a new
-        # process.
+        # Remove any socket left by a failed attempt to start the task. Each directory in PATH is
+        # tried in a new process.
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)  # noqa: PTH108
         with short_address(path) as address:
@@ -55,7 +55,7 @@ class StdinServer:
         return self._listener.fileno()
 
     def open_pipe(self) -> int:
-        """Write to a new pipe, and return its other end."""
+        """Create a pipe for the task's stdin. Keep the write end, and return the read end."""
         reading, self.fd = os.pipe()
         os.set_blocking(self.fd, False)
         with contextlib.suppress(OSError):
@@ -63,7 +63,7 @@ class StdinServer:
         return reading
 
     def serve(self) -> None:
-        """Answer one request, taking as much data as the task has room for."""
+        """Answer one request, writing as much data as the task's stdin accepts without blocking."""
         with contextlib.suppress(OSError, struct.error), self._listener.accept()[0] as connection:
             connection.settimeout(_REQUEST_TIMEOUT_S)
             request = connection.recv(REQUEST.size + MAX_DATA_BYTES)

@@ -17,14 +17,15 @@ from typing import Final, NamedTuple
 
 from agent.os_level.processes import marked_container, read_file, stat_fields
 
-# Stopped, stopped by a debugger, or dead. See proc_pid_stat(5).
+# The process states for stopped, traced, zombie and dead. See proc_pid_stat(5).
 _IDLE_STATES: Final = (b"T", b"t", b"Z", b"X")
-# A relay is a fork of the warden, and so has its command line.
+# Identifies a task's output relay, which is a fork of the warden and so has the warden's command
+# line.
 _RELAY: Final = b"\0-m\0agent.containers.warden\0"
 
 
 class Process(NamedTuple):
-    """A process. Its start time, `ticks`, tells it from a later one with the same pid."""
+    """A process. The start time `ticks` distinguishes processes that reuse a pid."""
 
     pid: int
     parent: int
@@ -40,10 +41,10 @@ def _process(pid: int) -> Process | None:
 
 
 class ProcessTable:
-    """One reading of all processes of the host, which can be searched for many containers."""
+    """A snapshot of the host's processes, which can be searched for many containers."""
 
     def __init__(self, root: int | None = None) -> None:
-        """Read all processes, or only the tree of the pid `root` as `children_of` finds it."""
+        """Read all processes, or only the process `root` and its descendants."""
         if root is None:
             with os.scandir("/proc") as entries:
                 pids = [int(each.name) for each in entries if each.name.isdigit()]
@@ -87,8 +88,8 @@ class ProcessTable:
         """Return a container's processes, except its output relay, with parents before children.
 
         `main` and `ticks` identify the main process. `known` has the start times of processes that
-        were found before, by pid. Such a process may since have lost the parent that led to it.
-        `nested` includes the processes of nested containers.
+        were found before, by pid. These processes are included even if they have since been
+        orphaned. If `nested` is set, the processes of nested containers are included too.
         """
         table, children = self._by_pid, self._children
         # A pid is not reused while its session has members.
@@ -117,9 +118,10 @@ class ProcessTable:
     def _is_marked_orphan(
         self, process: Process, container_id: str, ticks: int, nested: bool
     ) -> bool:
-        """Return whether a process has the container's id, and a parent older than the container.
+        """Return whether a process is an orphan with the container's id in its environment.
 
-        The warden and init, which adopt orphans, are such parents.
+        A process counts as an orphan if its parent is older than the container. That is true of the
+        warden and init, which adopt orphans.
         """
         parent = self._by_pid.get(process.parent)
         if parent is not None and parent.ticks > ticks:
@@ -190,6 +192,6 @@ def continue_all(found: Iterable[list[Process]]) -> None:
     """Send SIGCONT to children before their parents, so that no parent finds a stopped child."""
     for generation in reversed(list(found)):
         for process in generation:
-            # A process that may not be signalled was not stopped either.
+            # If permission is denied, SIGSTOP was denied too, so the process is still running.
             with contextlib.suppress(PermissionError):
                 send(process, signal.SIGCONT)

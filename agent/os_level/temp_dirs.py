@@ -1,7 +1,7 @@
 """The temporary directory (TMPDIR) of each host container and of each member of a task group.
 
 The directories are in WORK_DIR/tmp, where quotas cover them. Tasks reach them through a short
-alias, because a Unix socket's path has at most 107 bytes and Ray appends 70 to TMPDIR:
+alias, because a Unix socket's path has at most 107 bytes and Ray appends 70 bytes to TMPDIR:
 
     /tmp/mesos-XXXXXX/t -> WORK_DIR/tmp
     /tmp/mesos-XXXXXX/t/CONTAINER[/MEMBER]
@@ -50,7 +50,7 @@ def create(work_dir: str, parts: tuple[str, ...], user: User) -> None:
 
 
 def can_reach(work_dir: str, user: User) -> bool:
-    """Return whether the mode bits of the work directory and its parents let `user` through."""
+    """Return whether `user` has search permission on the work directory and all its parents."""
     if user.switch is None or user.uid == 0:
         return True
     path = Path(work_dir)
@@ -62,7 +62,7 @@ def can_reach(work_dir: str, user: User) -> bool:
 
 
 def variables(work_dir: str, parts: tuple[str, ...], user: User) -> dict[str, str]:
-    """Return TMPDIR for a process of `user`, or nothing if the user has no directory `parts`."""
+    """Return the TMPDIR variable for the directory `parts`, or {} if `user` cannot use it."""
     with contextlib.suppress(OSError):
         if Path(work_dir, *parts).stat().st_uid == user.uid and can_reach(work_dir, user):
             return {VARIABLE: "/".join((saved_alias(work_dir), *parts[1:]))}

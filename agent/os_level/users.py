@@ -23,7 +23,7 @@ class User(NamedTuple):
     gid: int
     switch: tuple[int, int, list[int]] | None
     name: str = ""
-    # Empty if the directory does not exist.
+    # The user's home directory, or "" if that directory does not exist.
     home: str = ""
 
     def environment(self, variables: Mapping[str, str]) -> dict[str, str]:

@@ -20,7 +20,7 @@ from agent.os_level import sandbox
 from agent.sandboxes.inventory import SandboxInfo, Size
 from agent.sharing.threads import TenantThreads
 
-# A measurement of running containers is reused for this multiple of its duration.
+# A slow measurement of running containers is cached for this multiple of the time that it took.
 _REUSE_RATIO: Final = 5
 
 
@@ -48,7 +48,7 @@ class _Round:
 
 
 class Census:
-    """Sandbox size measurements, which continue in the background after the caller's timeout."""
+    """Measures sandbox sizes. A measurement continues in the background if the caller times out."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = work_dir
@@ -58,7 +58,7 @@ class Census:
         self._rounds: dict[int, tuple[_Round, Future[None]]] = {}
 
     def completed(self, sandboxes: Iterable[SandboxInfo], patience_s: float | None) -> None:
-        """Set the `size` of the sandboxes that have none yet."""
+        """Measure the completed sandboxes that have no `size` yet, waiting up to `patience_s`."""
         by_tenant: dict[int, list[SandboxInfo]] = defaultdict(list)
         for each in sandboxes:
             if each.size is None:
@@ -75,7 +75,7 @@ class Census:
     def running(
         self, containers: Iterable[Running], patience_s: float | None
     ) -> tuple[list[Measured], bool]:
-        """Return the sizes of live containers, and whether every tenant's are known."""
+        """Return the sizes of live containers, and whether all measurements have finished."""
         by_tenant: dict[int, list[Running]] = defaultdict(list)
         for each in containers:
             with contextlib.suppress(OSError):  # The container has no sandbox yet.

@@ -1,6 +1,6 @@
 """Garbage collection of sandboxes, with a maximum age that shrinks as the disk fills.
 
-`agent.sandboxes.pressure` decides whose sandboxes go first.
+`agent.sandboxes.pressure` decides whose sandboxes are removed first.
 
 Sandboxes are discovered by scanning, so no state is lost in a restart. Liveness is checked again
 just before each removal, which is safe because container ids are never reused.
@@ -36,15 +36,17 @@ log = logs.get("agent.sandboxes")
 
 # Interval at which free space is checked, and exit times are written to sandbox mtimes.
 TICK_S: Final = 1.0
-# Time for clients to read the last output, even on a full disk.
+# When disk space is short, a completed sandbox is still kept this long, so that clients can read
+# the last output.
 GRACE_S: Final = 5.0
-# How long a sweep waits for one tenant's measurements or deletions before it goes on without them.
+# How long a garbage collection sweep waits for a tenant's measurements or deletions to finish.
 PATIENCE_S: Final = 2.0
 # Minimum ratio of the pause between sweeps to the CPU time of a sweep.
 _IDLE_RATIO: Final = 5
 # Interval between full scans. In between, only newly exited containers are added.
 RESCAN_S: Final = 3600.0
-# Time for NTP to correct the clock after a boot. A date in the future makes every sandbox look old.
+# How long after start-up to distrust the wall clock, which NTP may not have corrected yet. A date
+# in the future would make every sandbox look old.
 CLOCK_SETTLE_S: Final = 900.0
 
 
@@ -58,7 +60,8 @@ class Limits:
     rescan_s: float = RESCAN_S
     # Each tenant's newest sandboxes are spared up to this fraction of the disk.
     allowance: float = 0.01
-    # Whether containers above their allocation are killed when the disk is nearly full.
+    # Whether containers that exceed their `disk` allocation are killed when the disk is nearly
+    # full.
     evict: bool = False
 
 
@@ -70,7 +73,7 @@ def age_limit_s(limits: Limits, usage: float) -> float:
 def disk_usage(path: str) -> float:
     """Return the used fraction of a filesystem's blocks or inodes, whichever is higher.
 
-    As in Mesos, root's reserve counts as free.
+    As in Mesos, the blocks reserved for root count as free.
     """
     return max(_space(path)[1])
 
@@ -108,7 +111,7 @@ class Collector:
         self.deletions = Deletions(work_dir)
         # Set while the agent lacks space for new tasks.
         self.urgent = False
-        # Limits each wait for a tenant's background work, if set.
+        # The timeout for each wait on a tenant's measurements or deletions, or None for no timeout.
         self.patience_s: float | None = None
         self._census = Census(work_dir)
         self._stored = StoredCensus(work_dir)
@@ -149,7 +152,7 @@ class Collector:
             try:
                 self._check_space()
                 is_due = self.urgent or self._unfinished or time.monotonic() >= next_s
-                # Unused images go first, because they can be pulled again.
+                # Remove unused images before any sandboxes, because images can be pulled again.
                 if is_due and not (self.host.shrink_images and await self.host.shrink_images()):
                     next_s = time.monotonic() + self._limits.interval_s
                     await asyncio.to_thread(self.sweep, time.time(), time.monotonic() - started_s)
@@ -169,7 +172,7 @@ class Collector:
             self.host.shrink_cache(shortage.bytes)
 
     def sweep(self, now_wall_s: float, running_s: float = math.inf) -> int:
-        """Remove the sandboxes that have expired or must make room, and return their count.
+        """Remove expired sandboxes, and more if disk space is short. Return the number removed.
 
         `running_s` is the time since the agent started. Raises OSError only if the work directory
         itself is unusable.
@@ -178,7 +181,10 @@ class Collector:
             return self._sweep(now_wall_s, running_s)
 
     def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> bool:
-        """Try to free `lacking()` bytes for a pull. Return False if a later call may free more."""
+        """Try to free `lacking()` bytes for an image pull.
+
+        Return False if a later call may free more.
+        """
         with self._lock:
             now_wall_s, deleting = time.time(), self.deletions.pending()
             freeing = sum(size.bytes for size in deleting if size)
@@ -230,7 +236,8 @@ class Collector:
         ]
 
     def _limit_s(self, usage: float, published: bool) -> float:
-        # Published data gets the full delay while the disk has its headroom.
+        # A sandbox with published data is kept for the full GC delay, as long as the disk has
+        # enough free space.
         if published and usage <= 1.0 - self._limits.headroom:
             return self._limits.gc_delay_s
         return age_limit_s(self._limits, usage)
@@ -245,19 +252,21 @@ class Collector:
         ]
 
     def _remove_aged(self, now_wall_s: float, max_age_s: float) -> int:
-        """Apply the age limit that shrinks as the disk fills."""
+        """Remove the sandboxes that exceed the age limit, which shrinks as the disk fills."""
         deleting, usage = self.deletions.pending(), self._usage(self._work_dir)
         if not self._older(now_wall_s, max_age_s, usage):
             return 0
         capacity, used = _space(self._work_dir)
         kind = used.index(max(used))
         usage -= sum(size[kind] for size in deleting if size) / capacity[kind]
-        # Measuring containers and volumes is costly, and needless if every old sandbox is spared.
+        # Check the completed sandboxes first. If none can be removed, skip the costly measurement
+        # of running containers and volumes.
         ledger, _ = self._ledger(kind, usage, deleting, now_wall_s, only_completed=True)
         if not any(x.age_s >= self._limit_s(usage, x.published) for x in ledger.surplus):
             return 0
         ledger, _ = self._ledger(kind, usage, deleting, now_wall_s)
-        # Files that vanished during the measurement must not be blamed on the remaining tenants.
+        # Subtract the space that was freed during the measurement, so that it does not shorten the
+        # age limit of the remaining sandboxes.
         usage -= max(0.0, used[kind] - _space(self._work_dir)[1][kind])
 
         def limit_s(usage: float, published: bool) -> float:
@@ -271,7 +280,7 @@ class Collector:
         return removed
 
     def _relieve(self, kind: int, now_wall_s: float) -> int:
-        """Free the BYTES or INODES that the agent lacks to take new tasks."""
+        """Free enough bytes or inodes, as `kind` selects, for the agent to accept tasks again."""
         deleting = self.deletions.pending()
         freeing = sum(size[kind] for size in deleting if size)
         if self.host.shortage()[kind] <= freeing:
@@ -281,7 +290,8 @@ class Collector:
         needed = (self.host.shortage()[kind] - freeing) / capacity[kind]
         if needed <= 0:
             return 0
-        # The margin keeps running tasks from using up the room before the next health check.
+        # Free up to twice the needed space, so that running tasks do not fill the disk again before
+        # the next health check.
         relief = ledger.relieve(needed, needed, may_evict=self._limits.evict)
         for victim in relief.evict:
             self._evicted.add(victim.parts[-1])
@@ -306,7 +316,8 @@ class Collector:
             stored = self.host.stored()
             shares, is_current = self._stored.shares(stored, self.host.uid_of, self.patience_s)
             measured, is_complete = self._census.running(self.host.running(), self.patience_s)
-            # A pull that has finished meanwhile has moved its files.
+            # The measurement is stale if the directories changed meanwhile, such as when a finished
+            # image pull moved its files.
             is_complete &= is_current and stored == self.host.stored()
         # A container that has ended meanwhile counts as completed.
         self._touch_exited()
@@ -328,7 +339,8 @@ class Collector:
 
         def hold(parts: tuple[str, ...], uid: int, size: Size, allocated_bytes: float) -> Holding:
             total = size[kind] / capacity[kind]
-            # An allocation of a tenth of the bytes also covers a tenth of the inodes.
+            # A `disk` allocation covers the same fraction of the file system's inodes as of its
+            # bytes.
             covered = min(total, allocated_bytes / capacity.bytes)
             return Holding(parts, uid, total - covered, covered=covered)
 
@@ -382,7 +394,7 @@ class Collector:
         return removed
 
     def _is_unchanged(self, root: int, each: SandboxInfo, now_wall_s: float) -> bool:
-        """Look at a sandbox again, because it may have been written to or removed externally."""
+        """Recheck a sandbox before its removal, in case it was modified or deleted externally."""
         try:
             found = inspect(root, each.parts, now_wall_s)
         except OSError:
@@ -390,7 +402,8 @@ class Collector:
             return False
         if found.idle_since_wall_s > each.idle_since_wall_s:
             self._known[each.parts] = found
-            # On a disk without headroom, any age is too old.
+            # Remove a recently modified sandbox only if the disk is so full that the age limit is
+            # zero.
             return self._usage(self._work_dir) >= 1.0 - self._limits.headroom
         return True
 

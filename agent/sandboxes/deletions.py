@@ -1,4 +1,4 @@
-"""Empty the trash in a thread for each tenant, so that a huge tree delays only its owner."""
+"""Delete directories in one thread per tenant, so that a huge tree delays only its owner."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ class Deletions:
         self._work_dir = work_dir
         self._threads = TenantThreads("sandbox-removal")
         self._lock = threading.Lock()
-        # What each deletion will free, or None if that is unknown.
+        # The disk space that each deletion will free, or None if that is unknown.
         self._pending: dict[Future[None], Size | None] = {}
         self._slow: set[Future[None]] = set()
 
     def pending(self) -> list[Size | None]:
-        """Return what each unfinished deletion will free, or None where that is unknown."""
+        """Return the disk space that each unfinished deletion will free, or None if unknown."""
         with self._lock:
             return [size for done, size in self._pending.items() if not done.done()]
 
     def wait(self, patience_s: float | None) -> None:
-        """Wait for the deletions in progress, except those that outlasted an earlier wait."""
+        """Wait for the running deletions, skipping any on which an earlier call timed out."""
         with self._lock:
             pending = set(self._pending)
         self._slow &= pending
@@ -69,7 +69,7 @@ class Deletions:
             self._submit(_NO_TENANT, work, None)
 
     def remove_temporary(self, parts: tuple[str, ...]) -> None:
-        """Delete a temporary directory, if it exists. After a failure, the next start retries."""
+        """Delete a temporary directory, if it exists. A failure is retried at agent restart."""
 
         def work() -> list[OSError]:
             with contextlib.closing(self.open_trash()) as trash:

@@ -15,7 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def describe(executor: Executor) -> Running:
-    """Return a container's place and allocation. May be called from any thread."""
+    """Return a container's sandbox, pid and disk allocation. May be called from any thread."""
     held = executor.resources
     if not executor.custom:
         held = sum_of([task.info for task in list(executor.tasks.values())])
@@ -25,7 +25,7 @@ def describe(executor: Executor) -> Running:
 
 
 def limitation(victim: Measured, kind: int) -> Limitation:
-    """Explain an eviction for lack of BYTES or INODES."""
+    """Build the `Limitation` for a container that is killed because bytes or inodes ran out."""
     allocated = victim.container.allocated_bytes
     state, used = "nearly full", format_size(victim.size.bytes)
     if kind == INODES:

@@ -12,14 +12,14 @@ from agent.sharing.stored import Stored
 
 @dataclass(frozen=True)
 class Host:
-    """What the collector needs from the rest of the agent. Calls come from any thread."""
+    """The agent callbacks that the sandbox garbage collector uses, possibly from any thread."""
 
     # Returns the bytes and inodes that must be freed before the agent accepts new tasks.
     shortage: Callable[[], Size] = Size
-    # Frees up to that many bytes of cached downloads. Called on the event loop.
+    # Frees up to the given number of bytes of cached downloads. Called on the event loop.
     shrink_cache: Callable[[int], None] = lambda _: None
     running: Callable[[], Iterable[Running]] = tuple
-    # Kills a container for lack of BYTES or INODES.
+    # Kills a container to free disk space. The second argument, BYTES or INODES, says what ran out.
     evict: Callable[[Measured, int], None] = lambda *_: None
     stored: Callable[[], set[Stored]] = set
     uid_of: Callable[[str], int] = lambda _: -1

@@ -1,4 +1,4 @@
-"""Find the sandboxes in a work directory, and take them out of it."""
+"""Find and remove the sandboxes in a work directory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from agent.os_level.tree_removal import Trash
 PUBLISHED: Final = "published"
 # Tasks can set any mtime, so ignore ones that are this far in the future.
 _CLOCK_SLACK_S: Final = 3600.0
-# The kinds of space, as indexes of `Size`.
+# Indexes into a `Size` tuple, passed as `kind` to select bytes or inodes.
 BYTES: Final = 0
 INODES: Final = 1
 

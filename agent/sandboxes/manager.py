@@ -18,7 +18,8 @@ from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
 from mesos_py.telemetry.metrics import Metrics
 
-# Limits a pull's wait for sandboxes to be measured and deleted.
+# How many times an image pull tries to free disk space while sandboxes are still being measured or
+# deleted.
 _ROOM_ATTEMPTS: Final = 30
 
 
@@ -79,11 +80,11 @@ class SandboxManager:
             self.on_ended(parts)
 
     def watch_space(self, host: Host) -> None:
-        """Make room whenever `host` reports a shortage."""
+        """Make the garbage collector free disk space whenever `host` reports a shortage."""
         self._collector.host = host
 
     async def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> None:
-        """Remove sandboxes for a tenant's pull. `lacking` returns the bytes to free."""
+        """Remove sandboxes so that an image pull fits. `lacking()` is the bytes still needed."""
         for _ in range(_ROOM_ATTEMPTS):
             if await asyncio.to_thread(self._collector.make_room, tenant, incoming_bytes, lacking):
                 return

@@ -1,4 +1,4 @@
-"""Decide whose data goes when the disk fills. This module does no I/O.
+"""Decide whose data to delete when the disk fills. This module does no I/O.
 
 Every size is a fraction of the file system, either of its bytes or of its inodes. A tenant's load
 is what it stores without an allocation: its completed sandboxes, images and named volumes, and
@@ -14,12 +14,16 @@ from typing import Final, NamedTuple
 # A tenant's completed sandboxes above this fraction of the disk are removed before any task is
 # killed, so that one tenant's job array cannot cause the eviction of another tenant's long job.
 LARGE: Final = 0.1
-# The allowances of all tenants together are at most this many full allowances.
+# With more tenants than this, each tenant's allowance for recent sandboxes shrinks, so that the
+# total stays bounded.
 MAX_ALLOWANCES: Final = 5
 
 
 class Holding(NamedTuple):
-    """A completed sandbox, or the excess of a running container, a volume or an image."""
+    """Disk usage that is charged to a tenant because no `disk` allocation covers it.
+
+    The usage comes from a completed sandbox, a running container, a volume or an image.
+    """
 
     parts: tuple[str, ...]
     uid: int
@@ -38,14 +42,17 @@ class Relief(NamedTuple):
 
 
 class Ledger:
-    """The loads of the tenants, from which one decision is made.
+    """Each tenant's unallocated disk usage (its load), for making one removal decision.
 
-    Each tenant's newest sandboxes that fit in `allowance` are spared for as long as possible.
-    `unknown` is usage that has not been measured yet, and that could be any tenant's.
-    `kept` has the images and volumes, which add to the loads but are never chosen.
+    Args:
+        completed: The sandboxes of completed containers.
+        running: The disk usage of running containers.
+        allowance: The space per tenant in which its newest sandboxes are kept as long as possible.
+        unknown: Usage that has not been measured yet, and could belong to any tenant.
+        kept: Images and volumes, which count toward the loads but are never removed.
 
     Attributes:
-        surplus: The sandboxes that are not spared.
+        surplus: The completed sandboxes that do not fit in their tenant's allowance.
     """
 
     def __init__(
@@ -82,9 +89,10 @@ class Ledger:
     def aged(self, usage: float, limit_s: Callable[[float, bool], float]) -> list[Holding]:
         """Choose the sandboxes that are older than `limit_s(usage, published)`.
 
-        A tenant is judged by the usage that there would be if no other tenant had a higher load.
-        If Alice fills 85% of the disk and Bob 3%, then Bob's sandboxes age as on a disk at 6%.
-        Unless Bob's sandboxes are LARGE, that also holds if Alice was allocated her 85%.
+        To compute a tenant's age limit, every other tenant's usage is capped at that tenant's own.
+        For example, if Alice fills 85% of the disk and Bob 3%, then Bob's sandboxes age as on a
+        disk at 6%. Unless Bob's sandboxes exceed LARGE, that also holds if Alice was allocated her
+        85%.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
@@ -100,7 +108,10 @@ class Ledger:
         return chosen
 
     def relieve(self, needed: float, margin: float, *, may_evict: bool) -> Relief:
-        """Choose how to free `needed`. The heaviest tenants' sandboxes also provide `margin`."""
+        """Choose sandboxes to remove and containers to kill in order to free `needed` space.
+
+        Up to `margin` more is freed, but only from the sandboxes of the largest disk users.
+        """
         relief = Relief([], [])
 
         def take(each: Holding, into: list[Holding]) -> None:
@@ -117,7 +128,8 @@ class Ledger:
                 take(each, relief.remove)
             else:
                 modest.append(each)
-        # A tenant must not lose data just because a heavier tenant's data cannot be removed.
+        # A tenant must not lose data just because another tenant has even more data that cannot be
+        # removed.
         fixed = {x: self._kept[x] + (0 if may_evict else self._excess[x]) for x in self._loads}
         floor = max(fixed.values(), default=0.0)
 
@@ -136,10 +148,11 @@ class Ledger:
         return relief
 
     def admit(self, uid: int, incoming: float, needed: float) -> list[Holding]:
-        """Choose sandboxes that free `needed` for a tenant's pull, or none if that is impossible.
+        """Choose sandboxes to remove so that an image pull gets `needed` space, or return [].
 
-        A tenant loses sandboxes only while they exceed LARGE. The candidates are the pulling
-        tenant, and the tenants whose load exceeds the pulling tenant's load plus `incoming`.
+        A tenant loses sandboxes only while their total exceeds LARGE. The candidates are the
+        pulling tenant `uid`, and the tenants that store more than `uid` will after adding
+        `incoming`.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
@@ -155,7 +168,7 @@ class Ledger:
         return self._loads[uid] - self._excess[uid] - self._kept[uid] > LARGE
 
     def _evictable(self) -> list[Holding]:
-        """Return the containers to kill so that each tenant's excess usage becomes negligible."""
+        """Return the containers to kill so that no tenant is far above its `disk` allocations."""
         excess, found = dict(self._excess), []
         for each in self._running:
             if each.size and excess[each.uid] > max(self._allowance, self._unknown):
@@ -164,7 +177,7 @@ class Ledger:
         return found
 
     def _heaviest_first(self, holdings: list[Holding]) -> Iterator[Holding]:
-        """Yield the next holding of whichever tenant has the highest load at that moment."""
+        """Yield `holdings`, each time from the tenant with the most unallocated disk usage."""
         queues: dict[int, deque[Holding]] = defaultdict(deque)
         for each in holdings:
             queues[each.uid].append(each)

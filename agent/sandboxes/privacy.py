@@ -15,11 +15,11 @@ from mesos_py.errors import InvalidValue
 # For each directory, how many levels of subdirectories lie between it and the sandboxes or volumes.
 _PARENT_LEVELS: Final = {
     ".": 0,
-    # AGENT/frameworks/FRAMEWORK/executors/EXECUTOR/runs
+    # The six levels are AGENT/frameworks/FRAMEWORK/executors/EXECUTOR/runs.
     "agents": 6,
     store.VOLUMES: 0,
     f"{store.VOLUMES}/{store.ROLES}": 1,
-    # GENERATION/ROLE
+    # The two levels are GENERATION/ROLE.
     f"{store.VOLUMES}/{store.DESTROYED}": 2,
     named.DIRECTORY: 0,
 }
@@ -28,10 +28,11 @@ _PARENT_LEVELS: Final = {
 def hide_ids(work_dir: str) -> None:
     """Make the parents of sandboxes and volumes searchable but not listable by other users.
 
-    Parents that are created later inherit this (see `sandbox.parent_mode`). Raises InvalidValue.
+    Parents that are created later inherit this mode (see `sandbox.parent_mode`). Raises
+    InvalidValue.
     """
     try:
-        # The record of removed sandboxes names their frameworks and tasks.
+        # Also hide the records of removed sandboxes, which contain framework and task IDs.
         records = Path(work_dir, "sandboxes")
         records.mkdir(exist_ok=True)
         records.chmod(0o700)
@@ -46,7 +47,7 @@ def hide_ids(work_dir: str) -> None:
 
 def _hide(fd: int, levels: int) -> None:
     mode = stat.S_IMODE(os.fstat(fd).st_mode)
-    # Children go first, so a hidden directory needs no second walk.
+    # Subdirectories are hidden before their parent, so an already hidden directory can be skipped.
     if not mode & sandbox.LISTABLE:
         return
     if levels:

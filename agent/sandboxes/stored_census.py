@@ -22,7 +22,7 @@ from agent.sharing.threads import TenantThreads
 
 
 class Share(NamedTuple):
-    """One tenant's part of a directory."""
+    """The part of a directory's disk usage that is charged to one tenant."""
 
     uid: int
     size: Size
@@ -31,7 +31,7 @@ class Share(NamedTuple):
 
 @dataclass
 class _Measurement:
-    """A directory's latest size, which stays available while the next walk runs."""
+    """A directory's last known size, which stays available while it is measured again."""
 
     size: Size
     expires_s: float = -math.inf
@@ -49,7 +49,10 @@ class StoredCensus:
     def shares(
         self, stored: Iterable[Stored], uid_of: Callable[[str], int], patience_s: float | None
     ) -> tuple[list[Share], bool]:
-        """Return the shares on the work directory's file system, and whether all are current."""
+        """Return each tenant's part of `stored`, and whether all sizes are up to date.
+
+        Directories outside the work directory's file system are ignored.
+        """
         device, owners = self._work_dir.stat().st_dev, {}
         for each in stored:
             with contextlib.suppress(OSError):  # removed meanwhile
@@ -72,7 +75,7 @@ class StoredCensus:
         return shares, is_complete
 
     def expire(self) -> None:
-        """Have the directories that can change measured again."""
+        """Invalidate the cached sizes of all directories that can change."""
         for each, known in self._known.items():
             if not each.immutable:
                 known.expires_s = -math.inf

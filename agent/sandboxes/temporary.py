@@ -1,4 +1,4 @@
-"""Create the temporary directories of containers, and keep their short alias in /tmp."""
+"""Create containers' temporary directories, and a short symlink to them in /tmp (the alias)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class TempDirs:
         self._root = Path(work_dir, temp_dirs.DIRECTORY)
         self._alias_parent = alias_parent
         self._alias = self._root
-        # The open and locked directory that contains the alias.
+        # A locked descriptor of the directory that contains the `_alias` symlink.
         self._held: int | None = None
         self._warned: set[str] = set()
 
@@ -44,7 +44,8 @@ class TempDirs:
                 return {}
             self._ensure_alias()
             if spec.as_agent:
-                # The default executor creates a directory for each of its tasks in this one.
+                # The default executor creates a directory for each of its tasks inside this
+                # directory, so other users need search permission.
                 with sandbox.open_root(str(self._root)) as root:
                     os.close(sandbox.new_directory(root, parts[-1], temp_dirs.SEARCHABLE))
             else:
@@ -55,7 +56,7 @@ class TempDirs:
         return {temp_dirs.VARIABLE: f"{self._alias}/{parts[-1]}"}
 
     def recover(self, live: Iterable[str]) -> list[tuple[str, ...]]:
-        """Restore the alias, and return the directories that belong to no `live` container."""
+        """Restore the symlink in /tmp, and return the directories of containers not in `live`."""
         if (self._root / temp_dirs.ALIAS_FILE).exists():
             with contextlib.suppress(OSError):  # the next launch tries again
                 self._ensure_alias()
@@ -63,7 +64,7 @@ class TempDirs:
         return sorted(found - set(map(temp_dirs.parts_of, live)))
 
     def close(self, *, in_use: bool) -> None:
-        """Release the alias, and remove it unless tasks outlive the agent."""
+        """Unlock the symlink in /tmp, and remove it unless running tasks still use it."""
         if not in_use and self._alias_is_intact():
             with contextlib.suppress(OSError):
                 self._alias.unlink()
@@ -82,7 +83,8 @@ class TempDirs:
         self.close(in_use=True)
         self._root.mkdir(exist_ok=True)
         self._root.chmod(temp_dirs.SEARCHABLE)
-        # Reuse the saved alias if possible, because running tasks have it in their TMPDIR.
+        # Reuse the previous symlink if possible, because running tasks have its path in their
+        # TMPDIR.
         saved = Path(temp_dirs.saved_alias(self._work_dir))
         if saved.parent.parent == self._alias_parent and saved.name == _LINK:
             with contextlib.suppress(OSError):
@@ -96,7 +98,7 @@ class TempDirs:
         (self._root / temp_dirs.ALIAS_FILE).write_text(str(self._alias))
 
     def _claim(self, alias: Path) -> None:
-        """Create or reuse an alias. Raises OSError if it is another user's or another agent's."""
+        """Create or reuse the symlink `alias`. Raises OSError if another user or agent owns it."""
         alias.parent.mkdir(temp_dirs.PRIVATE, exist_ok=True)
         flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
         with sandbox.closing(os.open(alias.parent, flags)) as fd:
@@ -107,7 +109,8 @@ class TempDirs:
             if os.readlink(_LINK, dir_fd=fd) != str(self._root):
                 raise FileExistsError(alias)
             os.fchmod(fd, temp_dirs.SEARCHABLE)
-            # systemd-tmpfiles does not age out the contents of a locked directory.
+            # Lock the directory, so that systemd-tmpfiles does not delete the symlink as an old
+            # file.
             with contextlib.suppress(OSError):
                 fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
             self._alias, self._held = alias, os.dup(fd)

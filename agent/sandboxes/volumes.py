@@ -1,4 +1,4 @@
-"""List the volumes whose disk space counts towards their owners' loads."""
+"""List the volumes whose disk usage the sandbox garbage collector charges to their owners."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Fair division of what the tenants of one agent share. A tenant is a Unix user."""
+"""Fair sharing of an agent's threads, downloads and disk among tenants (Unix users)."""

@@ -1,4 +1,4 @@
-"""The launch on whose behalf the agent uses a shared pool."""
+"""Identifies the task launch for which the agent downloads a file or pulls an image."""
 
 from __future__ import annotations
 

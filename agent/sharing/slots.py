@@ -16,7 +16,7 @@ class _Tenant:
 
 
 class FairSlots:
-    """A semaphore at which no tenant waits while it holds less than an even share.
+    """A semaphore that always admits a tenant who holds less than an even share of the slots.
 
     With eight slots, Alice alone gets all eight. When Bob arrives, he gets his four at once, and
     Alice gets no more until she is below four. Work in progress is never interrupted, so the total
@@ -40,7 +40,8 @@ class FairSlots:
         try:
             if not turn.done():
                 on_wait()
-                # Shielded, so that `turn` is done only if the slot was granted.
+                # Shield `turn` from cancellation, so that `turn.done()` always means that the slot
+                # was granted.
                 await asyncio.shield(turn)
             yield
         finally:

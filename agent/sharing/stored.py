@@ -10,9 +10,9 @@ class Stored(NamedTuple):
     """A directory such as a volume or an image layer.
 
     Attributes:
-        tenants: The users among whom its size is divided. If empty, its owner is charged.
-        allocated_bytes: The size up to which it adds to nobody's load.
-        immutable: Whether one measurement is enough.
+        tenants: The users who share the charge for the directory. If empty, its owner is charged.
+        allocated_bytes: The size that an allocation covers. Only usage above this is charged.
+        immutable: Whether the content never changes, so that one measurement is enough.
     """
 
     path: Path

@@ -1,4 +1,4 @@
-"""Blocking work in which no tenant queues behind another."""
+"""Run blocking work in one thread per tenant, so that no tenant waits for another."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The worker process, which answers one line of JSON with another.
+"""The worker process that renders templates. Each request and reply is one line of JSON.
 
 Jinja's sandbox is the first barrier. In case a template escapes from it, the process can open no
 file or socket. Under a root agent, the process also has an empty root directory and no privileges.
@@ -22,9 +22,11 @@ from agent.templates.rendering import render_all
 
 MAX_CPU_S: Final = 1
 MAX_MEMORY_BYTES: Final = 256 * 1024 * 1024
-# Debian reserves this ID, so no task should run under it and be able to signal the worker.
+# The worker's UID. Debian reserves it, so no task should share the UID and be able to signal the
+# worker.
 _UID: Final = 65533
-# Jinja and our error messages import these modules on first use.
+# Modules that Jinja and error messages import lazily. They must be imported before the worker loses
+# access to files.
 _LATE_IMPORTS: Final = (
     *("difflib", "encodings.ascii", "encodings.unicode_escape", "html", "jinja2.debug", "pprint"),
     *("textwrap", "unicodedata"),
@@ -32,11 +34,12 @@ _LATE_IMPORTS: Final = (
 
 
 def confine() -> None:
-    """Give up everything but the standard streams."""
+    """Drop this process's privileges and its access to everything but the standard streams."""
     for name in _LATE_IMPORTS:
         importlib.import_module(name)
     mapped = int(Path("/proc/self/statm").read_text().split()[0]) * resource.getpagesize()
-    # An unprivileged agent, or one in a user namespace, lacks the rights for these steps.
+    # Ignore errors, because an agent that is not root, or is in a user namespace, may not be
+    # allowed to chroot or switch users.
     with contextlib.suppress(OSError):
         with tempfile.TemporaryDirectory() as empty:
             os.chdir(empty)
@@ -61,10 +64,11 @@ def main() -> None:
     hard_s = resource.getrlimit(resource.RLIMIT_CPU)[1]
     for line in sys.stdin.buffer:
         request, began_s = json.loads(line), time.process_time()
-        # SIGXCPU ends a loop in C code, which a Python signal handler cannot interrupt.
+        # RLIMIT_CPU is the fallback for a loop in C code, which the timer's Python handler cannot
+        # interrupt.
         resource.setrlimit(resource.RLIMIT_CPU, (int(began_s) + MAX_CPU_S + 3, hard_s))
-        # The timer keeps firing, to stop the remaining templates too and because some Jinja filters
-        # swallow errors.
+        # The timer repeats, because some Jinja filters swallow the timeout error, and because the
+        # request's remaining templates must be stopped too.
         signal.setitimer(signal.ITIMER_PROF, MAX_CPU_S, MAX_CPU_S / 4)
         results = render_all(request)
         signal.setitimer(signal.ITIMER_PROF, 0)

@@ -1,7 +1,7 @@
-"""Blocking work for many tasks at once, in one thread for each Unix user.
+"""Batch blocking work for many tasks, in one thread for each Unix user.
 
-A change of endpoints can concern every task of an agent. Handing each task to a thread by itself
-costs more in switches between that thread and the event loop than the work does.
+A change of service endpoints can affect every task on an agent. Without batching, switching between
+the thread and the event loop would cost more than the work itself.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MAX_PAUSES: Final = 25
 
 
 class Batches:
-    """The queued work of all users. Use it on the event loop."""
+    """Collects blocking calls into one batch per user. Must be used on the event loop."""
 
     def __init__(self) -> None:
         self._threads = TenantThreads("templates")

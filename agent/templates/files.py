@@ -21,10 +21,11 @@ _LEASE_PAUSE_S: Final = 0.002
 
 
 def rewrite(path: Path, data: bytes) -> bool:
-    """Give an existing file new content, and return whether that changed it. Raises OSError.
+    """Overwrite an existing file, and return whether its content changed. Raises OSError.
 
-    A rename would not reach a bind mount, so the file is written in place. A lease makes programs
-    wait in `open` meanwhile. On a full disk, the file keeps its old content.
+    The file is written in place, because a bind mount would not see a renamed file. A file lease
+    (F_SETLEASE) blocks readers in `open` during the write. On a full disk, the file keeps its old
+    content.
     """
     with os.fdopen(_open(path), "r+b") as file:
         fd = file.fileno()
@@ -43,9 +44,10 @@ def rewrite(path: Path, data: bytes) -> bool:
 
 
 def announce(work_dir: str, parts: tuple[str, ...], path: str) -> None:
-    """Tell programs that watch a folder of the sandbox `parts` that the file `path` was written.
+    """Trigger an inotify event for the rewritten file `path` in the sandbox `parts`.
 
-    The folder holds only a link or a mount point, so the write itself causes no event there.
+    The sandbox holds only a symlink or mount point for the file, so a program that watches the
+    directory would otherwise miss the write.
     """
     with contextlib.suppress(OSError, InvalidValue), sandbox.open_root(work_dir) as root:
         *above, name = split_relative_path("path", path)
@@ -54,12 +56,13 @@ def announce(work_dir: str, parts: tuple[str, ...], path: str) -> None:
 
 
 def _open(path: Path) -> int:
-    # Without O_NONBLOCK, a task could block the agent with a lease of its own.
+    # Without O_NONBLOCK, a task could block the agent by holding a file lease (F_SETLEASE).
     flags = os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC
     try:
         return os.open(path, flags)
     except PermissionError:
-        # An agent that is not root owns the file, which is read-only.
+        # The file is read-only, which stops an agent that is not root. That agent owns the file, so
+        # it can add write permission temporarily.
         mode = path.stat().st_mode
         path.chmod(mode | stat.S_IWUSR)
         try:
@@ -69,7 +72,7 @@ def _open(path: Path) -> int:
 
 
 def _take_lease(fd: int) -> None:
-    """Try to take a write lease, waiting briefly for other programs to close the file.
+    """Try to take an fcntl write lease, waiting briefly for programs to close the file.
 
     If a program keeps the file open, the write goes ahead without a lease.
     """

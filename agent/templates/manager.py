@@ -27,20 +27,21 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.templates")
 
-# A program that is starting or reloading may need a moment to install its signal handler.
+# The delays between attempts to signal a program. A starting or reloading program may need a moment
+# to install its signal handler.
 _SIGNAL_PAUSES_S: Final = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 _REPORT_AFTER_S: Final = 0.05
 _WORKER_LINGER_S: Final = 60.0
 
 
 class Events(ContainerEvents, Protocol):
-    """The part of the shell that templates use."""
+    """The methods of the agent's `Shell` that `Templates` calls."""
 
     def executor_message(self, key: ExecutorKey, data: bytes) -> None: ...
 
 
 class Containers(Protocol):
-    """The part of the router that templates use."""
+    """The container operations that `Templates` uses."""
 
     def launch(self, spec: ContainerSpec) -> None: ...
 
@@ -53,20 +54,20 @@ class Containers(Protocol):
 class _Instance:
     task: Task
     outputs: Outputs
-    # The newest refresh that has not been started. It replaces any older one.
+    # The latest request to re-render that has not been started. A newer request replaces it.
     pending: Refresh | None = None
     is_refreshing: bool = False
 
 
 class Templates:
-    """The templates of an agent's tasks. Use it on the event loop."""
+    """Renders and refreshes the templates of an agent's tasks. Must be used on the event loop."""
 
     def __init__(self, state: AgentState, containers: Containers, events: Events) -> None:
-        """Take over the tasks of a restored `state`."""
+        """Create the manager, and track the templates of the recovered tasks in `state`."""
         self._s, self._containers, self._events = state, containers, events
         self._workers, self._batches = Workers(), Batches()
         self._instances: dict[str, _Instance] = {}
-        # The user of each piece of work in progress.
+        # The running asyncio tasks, each with the Unix user that it works for.
         self._running: dict[asyncio.Task[None], str] = {}
         self._results: defaultdict[str, dict[str, Result]] = defaultdict(dict)
         self._sweep: asyncio.Task[None] | None = None
@@ -83,7 +84,7 @@ class Templates:
             self._spawn(self._launch(self._add(task), spec), task.user)
 
     def refresh(self, effect: RefreshTemplates) -> None:
-        """Render a running task's templates again, and answer its scheduler."""
+        """Render a running task's templates again, and report the result to its scheduler."""
         if (instance := self._instances.get(effect.container_id)) is None:
             return
         instance.pending = effect.refresh
@@ -97,7 +98,7 @@ class Templates:
             self._sweep = self._spawn(self._end_unused_workers())
 
     async def close(self) -> None:
-        """Cancel all work and end the workers."""
+        """Cancel all rendering, and stop the worker processes."""
         for each in self._running:
             each.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
@@ -128,7 +129,8 @@ class Templates:
             failure = error.message
         except OSError as error:
             failure = f"cannot store the rendered templates: {error.strerror}"
-        # The launchers did not know the container yet, so they have ignored any kill.
+        # Check for a kill that arrived during rendering. The launcher ignored it, because the
+        # container was not launched yet.
         if failure or task.executor.terminating:
             self._events.container_failed(spec.container_id, failure or STOPPED, never_ran=True)
         else:
@@ -149,7 +151,8 @@ class Templates:
                     problem = (
                         f"cannot store the rendered templates: {getattr(error, 'strerror', error)}"
                     )
-                # Output that differs for the same input must not cause endless restarts.
+                # Request a restart only if the endpoints changed. Otherwise, a template with
+                # nondeterministic output would restart its task forever.
                 outdated = outputs.outdated and refresh.endpoints != task.info.templates.endpoints
                 self._report(task, Result(refresh.token, outdated, problem))
         finally:
@@ -161,7 +164,7 @@ class Templates:
         return await self._workers.render(task.user, texts, values)
 
     async def _deliver(self, instance: _Instance, results: list[Rendered]) -> str:
-        """Write the files and send the signals. Return a problem, such as a missing handler."""
+        """Write the rendered files and signal the task. Return an error message, or ""."""
         executor, outputs = instance.task.executor, instance.outputs
         loop = asyncio.get_running_loop()
 
@@ -171,7 +174,8 @@ class Templates:
             if targets is not None:
                 target = targets.get(sidecar or MAIN)
                 return target is not None and notify_if_handled(target, SIGNALS[name])
-            # Only dockerd can see this container's processes.
+            # The agent cannot inspect this container's processes, so send the signal through
+            # dockerd without checking for a handler.
             loop.call_soon_threadsafe(self._containers.notify, executor.container_id, name)
             return True
 

@@ -1,8 +1,8 @@
 """The rendered files and variables of one task.
 
-Output may contain secrets, so the files are secret volumes. Beside them, a record holds the
-variables and a digest of each output that the program knows of. The record lets a restarted agent
-tell a change from a repetition.
+Output may contain secrets, so the files are secret volumes. A state file next to them holds the
+variables, and a digest of each output as the task last saw it. A restarted agent uses the digests
+to tell whether an output has changed.
 """
 
 from __future__ import annotations
@@ -51,12 +51,15 @@ class Outputs:
 
     @property
     def outdated(self) -> bool:
-        """Whether a template asks for a restart."""
+        """Whether the output has changed for a template whose `on_change` is a restart."""
         states = zip(self._templates, self._known, self._latest, strict=False)
         return any(each.on_change == RESTART and old != new for each, old, new in states)
 
     def add_to(self, spec: ContainerSpec, results: Sequence[Rendered]) -> ContainerSpec:
-        """Return a launch with the first rendering. Raises Refused if a template has failed."""
+        """Return `spec` with the rendered files and variables added.
+
+        Raises Refused if a template failed to render.
+        """
         container = pb.ContainerInfo(type=pb.ContainerInfo.MESOS)
         if spec.container is not None:
             container.CopyFrom(spec.container)
@@ -65,7 +68,8 @@ class Outputs:
             self._known.append(_digest(data))
             if template.path:
                 container.volumes.append(secret_volume(template.path, data))
-                # Many images start as root, and read their configuration as another user.
+                # Let all users in the container read the file, because many images start as root
+                # and then read their configuration as another user.
                 container.volumes[-1].readable_by_all = has_image(container)
             else:
                 self.variables[template.variable] = data.decode()
@@ -75,14 +79,14 @@ class Outputs:
         return replace(spec, container=container, command_environment=environment)
 
     def load(self) -> None:
-        """Read the record that an earlier run of the agent wrote."""
+        """Load the rendered variables and output digests that an earlier agent run saved."""
         record: dict[str, Any] = json.loads(self._store.path_of(self._owner, _RECORD).read_bytes())
         pop_format("the record of templates", record, FORMAT)
         self.variables, self._known = record["variables"], record["digests"]
         self._latest = list(self._known)
 
     def update(self, results: Sequence[Rendered]) -> str:
-        """Apply a later rendering, and return its first error. Failed templates are skipped."""
+        """Store re-rendered outputs, skipping failed templates. Return the first error, or ""."""
         if not self._known:
             self.load()
         problem = ""
@@ -104,7 +108,7 @@ class Outputs:
         return problem
 
     def send_signals(self, send: Callable[[str, str], bool]) -> str:
-        """Call `send` once with each owed signal and its sidecar. Return a problem if it fails."""
+        """Call `send(signal, sidecar)` once per pending signal. Return an error message, or ""."""
         problem, sent = "", dict[tuple[str, str], bool]()
         for position in sorted(self.owed):
             template = self._templates[position]

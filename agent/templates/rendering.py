@@ -14,7 +14,7 @@ from mesos_py.base.human_units import format_size
 from mesos_py.errors import shortened
 from mesos_py.model.template_language import ENVIRONMENT
 
-# For all templates of a task.
+# The limit on the combined output of all templates of one task.
 MAX_OUTPUT_BYTES: Final = 4 * 1024 * 1024
 _MAX_ERROR: Final = 200
 
@@ -25,7 +25,7 @@ class _Endpoint(dict[str, Any]):
 
 
 class _Lookups:
-    """The functions `endpoints` and `endpoint`."""
+    """Implements the `endpoints()` and `endpoint()` functions that templates can call."""
 
     def __init__(self, listed: Mapping[str, list[list[Any]]]) -> None:
         self._listed = listed
@@ -99,7 +99,7 @@ def _describe(error: Exception, secrets: Mapping[str, str]) -> str:
         text = "needs more memory than a template may use"
     else:
         text = str(error).replace("_Lookups.", "")
-    # Anyone who may view the job sees the error.
+    # Mask secrets, because anyone who may view the job can see the error.
     for value in sorted(filter(None, map(str.strip, secrets.values())), key=len, reverse=True):
         text = text.replace(value, "***").replace(repr(value)[1:-1], "***")
     text = "".join(each if each.isprintable() else " " for each in shortened(text, _MAX_ERROR))

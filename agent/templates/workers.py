@@ -19,7 +19,8 @@ from mesos_py.errors import Unavailable
 
 _SLOW_S: Final = 0.2
 _MAX_SLOW: Final = 1000
-# The worker limits its own CPU time. This limit is for a worker that is stopped or starved.
+# The timeout for a worker's reply. The worker limits its own CPU time, so this timeout matters only
+# if the worker is suspended or starved of CPU.
 _SILENCE_S: Final = 120.0
 _MAX_REPLY_BYTES: Final = 32 * 1024 * 1024
 
@@ -67,7 +68,7 @@ async def _start() -> asyncio.subprocess.Process:
     inherited = {k: os.environ[k] for k in ("PYTHONPATH", "LD_LIBRARY_PATH") if k in os.environ}
     return await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-X", "utf8", "-m", "agent.templates"),
-        # A fixed seed gives sets the same order in every worker.
+        # A fixed hash seed makes templates iterate over sets in the same order in every worker.
         env=inherited | {"PYTHONHASHSEED": "0"},
         cwd="/",
         stdin=asyncio.subprocess.PIPE,
@@ -78,7 +79,7 @@ async def _start() -> asyncio.subprocess.Process:
 
 
 class Workers:
-    """All workers of an agent. Use it on the event loop."""
+    """The agent's template rendering processes. Must be used on the event loop."""
 
     def __init__(self) -> None:
         self._workers: dict[tuple[str, bool], _Worker] = {}
@@ -88,9 +89,10 @@ class Workers:
     async def render(
         self, user: str, texts: Sequence[str], values: Mapping[str, object]
     ) -> list[Rendered]:
-        """Render the templates of one task. Cancel a call only before `close`."""
+        """Render the templates of one task. Cancel a call only if `close` is called next."""
         key = hash((user, *texts))
-        # One instance of a job queues at a time, so that the user's jobs take turns.
+        # Let only one instance of each job queue for the worker, so that a large job does not hold
+        # up the user's other jobs.
         async with self._turns.setdefault(key, asyncio.Lock()):
             worker = self._workers.setdefault((user, key in self._slow), _Worker())
             try:

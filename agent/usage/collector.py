@@ -47,7 +47,7 @@ class UsageCollector:
         return await asyncio.shield(self._running)
 
     async def sample(self) -> list[Container]:
-        """Collect the usage, and add it to each container's series."""
+        """Collect each container's resource usage, and append it to its `UsageSeries`."""
         found = await self.collect()
         now_s = self._clock.now().monotonic_s
         for each in found:

@@ -1,4 +1,4 @@
-"""Trivial calls on `ClusterExecutor`, Dask's `LocalCluster`, Ray and `ProcessPoolExecutor`."""
+"""Time trivial calls on `ClusterExecutor`, Dask's `LocalCluster`, Ray and `ProcessPoolExecutor`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ENGINES: Final = {
 
 def run(quick: bool) -> Result:
     calls, rounds = (200, 1) if quick else (10_000, 5)
-    # The smoke test must work without a package index.
+    # Skip Ray in quick mode, which must work without downloading packages.
     engines = [each for each in _ENGINES if not (quick and each == "ray")]
     if "ray" in engines:
         _install_ray()
@@ -76,7 +76,8 @@ def _install_ray() -> None:
 def _measure(engine: str, calls: int) -> dict[str, float]:
     python = [sys.executable]
     if engine == "ray":
-        # Ray listens on all interfaces and reports usage, so it gets a network of its own.
+        # Run Ray in a private network namespace, because it listens on all interfaces and sends
+        # usage statistics.
         isolated = [str(ROOT / "tools" / "isolated.sh"), "env", "RAY_USAGE_STATS_ENABLED=0"]
         python = [*isolated, str(_RAY_VENV / "bin" / "python")]
     with processes() as running:

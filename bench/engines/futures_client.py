@@ -1,6 +1,7 @@
 """A script, `futures_client.py ENGINE WORKERS CALLS MASTER --out FILE`, that times trivial calls.
 
-It also runs in Ray's environment, so each engine imports only what it needs.
+The script also runs in Ray's separate virtual environment, so each engine imports only what it
+needs.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def _start(stack: ExitStack, engine: str, workers: int, master: str) -> RunCalls
     if engine == "ray":
         import ray
 
-        # Ray's socket paths must be short.
+        # Use /tmp, because Ray creates Unix sockets here and their paths must be short.
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
         ray.init("local", num_cpus=workers, include_dashboard=False, _temp_dir=directory)
         stack.callback(ray.shutdown)

@@ -42,7 +42,7 @@ def run(
 
     See `apache_mesos.MesosCluster` for the interface of `program`. `masters` are the `mesos-py`
     commands of other installations to compare. `only_cold` skips the baseline server and the rounds
-    in which peers have connected ahead.
+    in which agents and frameworks connect to the standby master before the failover.
     """
     if tls and program is not None:
         raise BenchFailed("--peer cannot be combined with --tls")
@@ -106,7 +106,8 @@ def _compare_with_mesos(program: Path, load: Load, details: dict[str, Any]) -> l
 def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any]) -> Result:
     load = measured[-1][0]
     medians_s = {x.agents: _median_s(y[: x.rounds] or y) for x, y, _ in measured}
-    # The time limits apply only to peers that have connected ahead.
+    # The recovery time targets apply only to rounds in which agents and frameworks were already
+    # connected to the standby master.
     sizes = list(medians_s) if load.rounds else []
     targets_s = {size: TARGETS_S.get((load.tls, size), PUBLISHED_S) for size in sizes}
     lost = sum(each["lost_agents"] for _, rounds, _ in measured for each in rounds)

@@ -1,4 +1,4 @@
-"""The connections of emulated peers, and their progress after a failover.
+"""The connections of emulated agents and frameworks (peers) during a failover.
 
 Each peer has its own connections and follows the retry rules of `agent/api/master_link.py` and
 `mesos_py/scheduler/link.py`. The peers of one process share a leader detector.
@@ -24,8 +24,9 @@ from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.election.base import ELECTION_TIMEOUT_S
 from mesos_py.transport import rpc
 
-# Connections that one process opens at a time; opening does not wait for the master. Without a
-# limit, this process falls so far behind that peers time out although the master has answered.
+# The maximum number of connections that one process opens at a time. Opening does not wait for the
+# master. Without a limit, the load generator falls so far behind that peers time out although the
+# master has answered.
 OPENING: Final = 32
 
 
@@ -49,7 +50,8 @@ class FailoverWorld(World):
     frameworks: PeerGroup
     # When offers arrived from the new leader.
     offers_s: list[float] = field(default_factory=list)
-    # The agents that frameworks were told had failed, and the number of tasks that ran on them.
+    # The agents that the master reported to frameworks as lost, and the number of tasks on those
+    # agents.
     lost_agents: set[str] = field(default_factory=set)
     lost_tasks: int = 0
     # The leader that this round kills. Retrying it would only saturate the load generator.
@@ -88,7 +90,7 @@ class FailoverWorld(World):
             group.all_connected_s = now_s
 
     def record_offer(self) -> None:
-        # Earlier offers are from the old leader.
+        # Ignore offers until a framework has re-registered, because they come from the old leader.
         if self.frameworks.registered_s:
             self.offers_s.append(time.monotonic())
 
@@ -146,7 +148,7 @@ class Link:
             if connection.is_up:
                 self._world.connected_ahead += 1
                 return
-            # On a slow host, the standby drops a handshake that takes too long.
+            # Retry, because on a slow host the standby master drops handshakes that take too long.
             self._world.refused += 1
             await asyncio.sleep(rpc.LINK_TIMEOUTS.backoff_first_s)
 
@@ -170,7 +172,8 @@ class Link:
         timer.cancel()
 
     async def _connect(self, address: Address, connection: Connection) -> asyncio.Transport:
-        # On loopback, a refusal is immediate. Writes wait if the listen queue is full.
+        # Do not wait for the connection: on loopback, a refusal is reported immediately. If the
+        # listen queue is full, later writes wait instead.
         client = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         client.setblocking(False)
         client.connect_ex((address.host, address.port))

@@ -2,7 +2,7 @@
 
 The processes synchronize through files. In round N, the parent writes `ready-N` once all servers
 run, shard S writes `steady-N.S`, the parent writes the time of the kill to `killed-N`, and the
-shards write `round-N.S`, with the totals in that of shard 0. Times are from the monotonic clock.
+shards write `round-N.S`, with the totals in shard 0's file. Times are from the monotonic clock.
 Each shard also keeps `progress.S` up to date, from which the parent detects a stalled run.
 """
 
@@ -66,7 +66,8 @@ class LoadGenerator:
             parse_master(master) if is_zookeeper(master) else FileDetector(Path(master))
         )
         self._leader_detected_s = 0.0
-        # What the shard is waiting for, and a count that grows as the shard gets closer to it.
+        # The condition that this process is waiting for, and a counter that measures progress
+        # toward it.
         self._phase = "the first registration"
         self._count: Callable[[], int] = self._registered
         self._links: list[Link] = []
@@ -114,7 +115,10 @@ class LoadGenerator:
             scheduler.link.tls = user
 
     async def _prepare(self, number: int, links: list[Link]) -> dict[str, Any]:
-        """Connect to the next leader unless the round is cold, and wait for a full cluster."""
+        """Prepare a failover round, and wait until the cluster is full.
+
+        Except in the `cold_rounds`, every peer first connects to the standby master.
+        """
         await self._wait_for("the servers", (self._directory / f"ready-{number}").exists)
         (successor,) = await self._detector.successors()
         waiting = iter(links if number < self._load.rounds else ())
@@ -191,7 +195,8 @@ class LoadGenerator:
     async def _report_progress(self) -> None:
         while True:
             report = {"phase": self._phase, "count": self._count(), "summary": self._summary()}
-            # A slow disk must not delay the peers.
+            # Write in a thread, so that a slow disk does not delay the emulated agents and
+            # frameworks.
             await asyncio.to_thread(self._write, "progress", report)
             await asyncio.sleep(REPORT_S)
 

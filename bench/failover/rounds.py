@@ -128,7 +128,7 @@ class BaselinePair(MasterPair):
 
 def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, Any]]:
     """Run all failover rounds and return the measurements of each."""
-    # The baseline server inherits the limit.
+    # Raise the open file limit in this process, so that the baseline server inherits it.
     allow_connections(load.agents + load.frameworks)
     if load.tls:
         roles = [f"role-{number}" for number in range(load.roles)]

@@ -13,7 +13,7 @@ POLL_S: Final = 0.05
 
 
 class Progress:
-    """The highest count that each shard has reported in each phase.
+    """The highest progress counter that each load generator process has reported in each phase.
 
     Only a new maximum is progress. Otherwise peers that keep reconnecting would prolong a run
     forever.
@@ -40,7 +40,7 @@ class Shards:
             running.start(f"load-{shard}", [*argv, "--shard", str(shard)])
 
     def wait_for(self, name: str) -> Any:
-        """Wait until every shard has written the file `name`, and return the content of shard 0.
+        """Wait until every shard has written the file `name`, and return shard 0's content.
 
         Raises BenchFailed if a shard or server exits, or if no shard progresses for `stall_s`.
         """

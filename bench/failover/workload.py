@@ -1,4 +1,4 @@
-"""The failover workload: emulated peers whose tasks are timers.
+"""The failover workload: emulated agents and frameworks, whose tasks are timers.
 
 Agents re-register with all their tasks and resend unacknowledged updates.
 """
@@ -29,7 +29,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 TASK_S: Final = 20.0
 SEED: Final = 4
-# Each agent needs two file descriptors.
+# The number of agents per load generator process, limited because each agent needs two file
+# descriptors.
 AGENTS_PER_SHARD: Final = 5_000
 
 
@@ -43,12 +44,13 @@ class Load:
     # Tasks per agent.
     slots: int = 1
     rounds: int = 5
-    # Further rounds in which no peer has connected ahead, as after the restart of a single master.
+    # Extra rounds in which nobody connects to the next leader in advance, as when a single master
+    # restarts.
     cold_rounds: int = 1
     tls: bool = False
     # Whether frameworks hold their offers without launching tasks.
     idle: bool = False
-    # Connections that are opened at a time before a round, which is not measured.
+    # The number of connections to open concurrently during the unmeasured set-up of a round.
     come_together: int = 100
     # Delay between reaching the steady state and killing the leader.
     rest_s: float = 2.0

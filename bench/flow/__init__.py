@@ -22,7 +22,7 @@ MAX_LATENCY_S: Final = 1.0
 
 
 class Case(NamedTuple):
-    """One cell. `checks` is the number of rounds that OR-Tools also solves."""
+    """One simulated cluster and load. OR-Tools also solves `checks` rounds, for comparison."""
 
     load: float
     many_sizes: bool

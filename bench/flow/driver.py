@@ -18,11 +18,12 @@ from mesos_py.resources.scalars import MILLI
 
 
 class Timing(NamedTuple):
-    """The duration and the outcome of one round.
+    """The duration and the outcome of one scheduling round.
 
-    `total_s` covers status updates, commit results, new jobs, the cell state, the networks, the
-    solver, extraction and building the commits. It excludes the simulated master.
-    `lost_cpu_s` is the CPUs times the running time of the tasks that were preempted or migrated.
+    Attributes:
+        total_s: The scheduler's time, from reading updates and new jobs through solving to building
+            the commits. The simulated master's time is excluded.
+        lost_cpu_s: The CPU seconds of work lost by the tasks that were preempted or migrated.
     """
 
     total_s: float
@@ -34,11 +35,12 @@ class Timing(NamedTuple):
 
 
 class Driver:
-    """A cell with `SLOTS` slots per machine, its workload and a solver.
+    """A simulated cluster with `SLOTS` slots per machine, its workload and a solver.
 
     Attributes:
         now_s: The simulated time, which the caller advances.
-        solved: The networks of the latest round with the cost of our flow, if it kept them.
+        solved: The latest round's flow networks, each with the cost of its solution. Empty unless
+            the round ran with `keep`.
     """
 
     def __init__(self, policy: Policy, workload: Workload, solve: Solve) -> None:
@@ -70,7 +72,7 @@ class Driver:
     def round(self, jobs: Iterable[JobSpec] = (), *, keep: bool = False) -> Timing:
         """Submit jobs and run one round. The n-th job ever submitted has the ID `job-n`.
 
-        `keep` fills `solved`.
+        If `keep` is set, the round's flow networks are saved in `solved`.
         """
         cell, queue, now_s = self.cell, self.cell.queue, self.now_s
         preemptions, migrations = queue.preemptions, queue.migrations
@@ -87,7 +89,7 @@ class Driver:
         return Timing(total_s, self._solve_s, launched, *moves, self._lost_cpu_s())
 
     def check(self) -> tuple[float, int]:
-        """Give OR-Tools the networks in `solved`. Return its seconds and the cost difference."""
+        """Solve the saved networks with OR-Tools. Return (seconds, total difference in cost)."""
         start_s = time.perf_counter()
         excess = sum(abs(cost - from_scratch.solve(network).cost) for network, cost in self.solved)
         return time.perf_counter() - start_s, excess

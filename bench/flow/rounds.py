@@ -18,8 +18,8 @@ from frameworks.flow.solvers.dimacs import write_dimacs
 from frameworks.flow.solvers.race import Solver
 from mesos_py.base import gc_tuning
 
-# Unmeasured rounds. The flow networks are unusually large while the tasks that filled the cell are
-# new.
+# The number of rounds to run before measuring. The flow networks are unusually large just after the
+# cluster has been filled.
 WARM_UP_ROUNDS: Final = 20
 
 

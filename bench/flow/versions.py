@@ -1,4 +1,4 @@
-"""Measure only the submit-to-launch latency of flow, optionally beside other installations."""
+"""Measure the flow scheduler's submit-to-launch latency, optionally against other installations."""
 
 from __future__ import annotations
 

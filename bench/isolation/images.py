@@ -1,4 +1,4 @@
-"""Start times of a cached image on runc and by `docker run`, and the pulls of a burst of tasks."""
+"""Compare container start times on runc and `docker run`, and count pulls in a launch burst."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ MIN_SPEEDUP: Final = 5.0
 _TITLE: Final = "Images without dockerd"
 _AIM: Final = "a cached image starts 5 times faster than by `docker run`; 100 launches pull once"
 TOOLS: Final = ("runc", "skopeo", "umoci", "tini-static", "docker-registry")
-# Without options, this only prints the clock, in microseconds.
+# The container's command. Without options, adjtimex only prints the time, with microsecond
+# precision.
 _CLOCK: Final = ["/bin/adjtimex"]
 _STA_NANO: Final = 0x2000
 _OURS: Final = "task"
 _PEER: Final = "docker run --network host"
-# The configuration and the only layer.
+# The test image has two blobs: its configuration and one layer.
 _BLOBS: Final = 2
 
 
@@ -92,7 +93,7 @@ def run(quick: bool) -> Result:
 def _alternate(
     master: str, work_dir: Path, image: str, commands: dict[str, list[str]], rounds: int
 ) -> dict[str, list[tuple[float, float]]]:
-    """Time a task and each command in turn, and drop the first round."""
+    """Time a mesos-py task and each of `commands` in turn. The first round is a warm-up."""
     times = defaultdict(list)
     for number in range(rounds + 1):
         launch = asyncio.run(_launch(master, image, f"t{number}"))
@@ -128,7 +129,7 @@ def _start_ms(began_s: float, output: str) -> float:
 
 
 def _runc_mb(running: Processes, command: list[str], agent: int) -> float:
-    """Return the memory that runc does not share, while two containers run."""
+    """Return the unique memory (USS) of one runc process in MB, while two containers run."""
     running.start("sleepers", [*command, "-n", "2", "echo awake; sleep 600"])
     wait("two containers", lambda: running.log_tail("sleepers").count("awake") == 2)
     runc = next(each for each in psutil.Process(agent).children(True) if each.name() == "runc")

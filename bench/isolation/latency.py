@@ -81,7 +81,7 @@ class Latencies:
 
     Attributes:
         samples: The mean request latency in milliseconds. The key ALONE has the runs without a hog.
-        hog_cpus: The CPUs that the hog used meanwhile. It is allocated one.
+        hog_cpus: The CPUs that the hog used meanwhile. The hog is allocated one CPU.
     """
 
     samples: dict[str, list[float]] = field(default_factory=dict)
@@ -124,7 +124,7 @@ def measure(
 
 
 def batch_cpus_beside_a_busy_service(root: str, seconds: float, spinning: int) -> float:
-    """Return the CPUs that a batch job gets when a service of the same size spins too."""
+    """Return the CPUs that a batch job gets when a service of the same size is also CPU-bound."""
     with processes() as running:
         client = _start_cluster(running, root, CGROUPS)
         with (
@@ -164,7 +164,8 @@ def _job(
     time.sleep(0.5)  # let all hog processes start to spin
 
     def used_s() -> float:
-        # Nanoseconds, because clock ticks are too coarse for processes that each run so little.
+        # Read schedstat, which counts nanoseconds. Clock ticks are too coarse, because each process
+        # runs so little.
         files = (Path(f"/proc/{each.pid}/schedstat") for each in children)
         return sum(int(each.read_text().split()[0]) for each in files) / 1e9
 
@@ -202,7 +203,7 @@ def _wait_for(port: int) -> None:
 
 
 def sleeping_client(port: int, count: int) -> float:
-    """Act like `httperf`, but leave the CPU to the tasks while waiting for a reply."""
+    """Return the mean request latency, like `httperf` but without busy-waiting for replies."""
     os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(10))
     try:
         began_s = time.perf_counter()

@@ -1,4 +1,7 @@
-"""Time and disk space of a one-byte change to a large image, on runc and by `docker run`."""
+"""Measure the time and disk space to pull a large image after a one-byte change.
+
+The benchmark compares the agent's image store with `docker run`.
+"""
 
 from __future__ import annotations
 
@@ -122,7 +125,7 @@ def _used_mb(path: Path) -> float:
 
 @contextlib.contextmanager
 def _network_of(pid: int) -> Iterator[None]:
-    """Move this thread, and so the processes that it starts, into another process's network."""
+    """Move this thread and its future child processes into the network namespace of `pid`."""
 
     def enter(fd: int) -> None:
         if ctypes.CDLL(None, use_errno=True).setns(fd, 0):

@@ -13,7 +13,7 @@ from tests.kit.vm import Guest
 
 
 def measure() -> None:
-    """Print the figures of this machine. The runs are short, because it may be emulated."""
+    """Run the benchmark here and print the results. Runs are short, as the VM may be emulated."""
     kinds = latency.CGROUPS, latency.EQUAL
     with bench_root() as root:
         results = latency.measure(

@@ -1,4 +1,4 @@
-"""The job scheduler: launches beside Nomad, updates under traffic, and a thousand services."""
+"""Job scheduler benchmarks: launches versus Nomad, updates under traffic, and 1,000 services."""
 
 from __future__ import annotations
 

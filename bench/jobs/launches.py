@@ -1,4 +1,4 @@
-"""One trial of one system on one node: a batch, a service, and the replacement of instances."""
+"""Time a batch job, a service and instance replacement on one node, for mesos-py or Nomad."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def measure(
 
 
 def floor_s(slots: int, batch: int) -> float:
-    """Return the time that xargs takes for the batch."""
+    """Return the baseline: the seconds that xargs takes to run the same batch of commands."""
     began_s = time.perf_counter()
     argv = ["xargs", "-n1", f"-P{slots}", "sh", "-c"]
     subprocess.run(argv, input=b"true\n" * batch, check=True)

@@ -41,7 +41,7 @@ def run(quick: bool) -> Result:
         masters = election.ZooKeeperMasters(SESSION_S)
         url = masters.start(running)
         drive = partial(_drive, running, masters, url, apps, samples)
-        # One agent's worth of resources stays free for the offers.
+        # Add one spare agent, so that there are free resources for measuring offer latency.
         return with_agents(url, apps + 1, INSTANCES_PER_JOB, drive)
 
 
@@ -105,7 +105,7 @@ def _drive(
 
 
 def _serve(running: Processes, body: bytes) -> str:
-    """Serve the same bytes from a file, and return their URL."""
+    """Serve `body` from a static file server as a baseline, and return its URL."""
     (root := running.directory / "static").mkdir()
     (root / "apps").write_bytes(body)
     running.start(
@@ -118,7 +118,10 @@ def _serve(running: Processes, body: bytes) -> str:
 def _offers_ms(
     running: Processes, url: str, samples: int, source: str | None
 ) -> tuple[list[float], int]:
-    """Time offers while `source` is read without a pause. Also return the number of reads."""
+    """Measure offer latency while fetching the URL `source` in a loop.
+
+    Returns the latencies and the number of fetches.
+    """
     argv, reads = [sys.executable, "-m", offer_probe.__name__, url, str(samples)], 0
     with ThreadPoolExecutor(1) as pool:
         probe = pool.submit(running.run, "probe", argv, TIMEOUT_S)

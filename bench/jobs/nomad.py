@@ -34,7 +34,7 @@ def unavailable() -> str:
 
 @contextlib.contextmanager
 def isolation() -> Iterator[list[str]]:
-    """Yield a command prefix for private namespaces, and then remove the new cgroups."""
+    """Yield a command prefix that runs Nomad in private namespaces. Remove its cgroups on exit."""
     before = set(_cgroups())
     try:
         yield [str(ROOT / "tools/isolated.sh"), "unshare", "--pid", "--kill-child", "--mount-proc"]
@@ -45,14 +45,14 @@ def isolation() -> Iterator[list[str]]:
 
 
 class Nomad:
-    """A development agent with default settings, apart from its size and its outside contacts."""
+    """A Nomad development agent with a fixed capacity and no contact with external services."""
 
     def __init__(self, running: Processes, slots: int, *, logs: bool) -> None:
         self._logs = logs
         client = {
             "network_interface": "lo",
             "cpu_total_compute": slots * _TASK_MHZ,
-            # Collecting sandboxes would slow Nomad's launches.
+            # Avoid Nomad's garbage collection, which would slow its launches.
             "gc_max_allocs": 100_000,
             "gc_disk_usage_threshold": 100,
             "options": {

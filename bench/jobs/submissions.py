@@ -1,4 +1,4 @@
-"""The cost of a submission after 20,000 others, and behind a queue of 10,000."""
+"""Measure job submission time after 20,000 finished submissions, and with 10,000 queued."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Cluster:
         self.client.wait(self.client.submit(_SMALL).number)
 
     def submit_ms(self) -> float:
-        """Time one submission, and then wait for its end."""
+        """Return the milliseconds to submit one job. Wait for the job to end before returning."""
         began_s = time.perf_counter()
         number = self.client.submit(_SMALL).number
         took_ms = 1000 * (time.perf_counter() - began_s)
@@ -39,7 +39,7 @@ class Cluster:
         return took_ms
 
     def run_many(self, count: int) -> None:
-        """Run submissions to their end, in waves."""
+        """Submit `count` jobs in batches, and wait until all have finished."""
         for start in range(0, count, _WAVE):
             wave = [self.client.submit(_SMALL) for _ in range(min(_WAVE, count - start))]
             self.client.wait(wave[-1].number)
@@ -61,7 +61,8 @@ def run(quick: bool) -> Result:
         new, used = Cluster(running, "new"), Cluster(running, "used")
 
         def compare(label: str) -> float:
-            # Taking turns gives both clusters the same state of the machine.
+            # Alternate between the clusters, so that changes in the host's load affect both
+            # equally.
             pairs = [(new.submit_ms(), used.submit_ms()) for _ in range(samples)]
             floor, times = zip(*pairs, strict=True)
             for name, cluster, each in ((label, used, times), ("on a new cluster", new, floor)):

@@ -1,4 +1,4 @@
-"""The time for a changed endpoint to reach the templates of real tasks, and its cost to offers."""
+"""Measure how fast an endpoint change reaches tasks' templates, and how much it delays offers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ _TEXT: Final = """\
 listen {{ job }}-{{ index }}
 {% for each in endpoints("backend") %}    server s{{ loop.index }} {{ each.address }}
 {% endfor %}"""
-# On its signal, a task appends the number of endpoints that it finds in its file to a shared log.
+# The tasks' script. On SIGHUP, it reads the endpoint count from its rendered file and appends the
+# count to a shared log.
 _READER: Final = """
 trap 'read count < lb.cfg; echo $count >> "$LOGS/counts"' HUP
 sleep 100000 & echo $$ >> "$LOGS/pids"
@@ -82,7 +83,7 @@ class Readers:
         return all(j["state"] == "running" for j in self._client.request("GET", "/jobs")["jobs"])
 
     def change(self) -> float:
-        """Add or withdraw an endpoint, and return the seconds until every task has read that."""
+        """Add or remove an endpoint, and return the seconds until all tasks see the change."""
         self._backends = BACKENDS + (self._backends == BACKENDS)
         return self._timed(self._scale)
 
@@ -162,7 +163,7 @@ def _offers_ms(
     action: Callable[[], object],
     prefix: Sequence[str] = (),
 ) -> list[float]:
-    """Time offers while `action` is repeated without a pause."""
+    """Measure offer latency while `action` runs in a loop."""
     argv = [*prefix, sys.executable, "-m", offer_probe.__name__, master, str(samples)]
     with ThreadPoolExecutor(1) as pool:
         probe = pool.submit(running.run, "probe", argv, TIMEOUT_S)

@@ -101,7 +101,7 @@ class Site:
 
 @step
 def measure(running: Processes, quick: bool) -> dict[str, Load]:
-    """Return the requests of each phase."""
+    """Send traffic during an update, a rollback and a failover. Return each phase's results."""
     site, per_s = Site(running, quick), 20 if quick else 200
     phases = {"update": site.update, "rollback": site.roll_back, "failover": site.fail_over}
     return {name: asyncio.run(_under_load(site.port, per_s, each)) for name, each in phases.items()}

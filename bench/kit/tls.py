@@ -1,4 +1,4 @@
-"""A TLS client for thousands of connections; asyncio's keeps a 256 KB buffer for each."""
+"""A TLS client for thousands of connections, without asyncio's 256 KB buffer per connection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from typing import cast
 
 
 def use_grpcio_key_exchange(context: ssl.SSLContext) -> None:
-    """Ignore the host's openssl.cnf, as grpcio does. P-384 would triple a handshake's cost."""
+    """Select the key exchange curve regardless of the host's openssl.cnf, as grpcio does.
+
+    A host that prefers P-384 would otherwise triple the cost of a handshake.
+    """
     try:
         context.set_ecdh_curve("X25519")
     except (ValueError, ssl.SSLError):
@@ -17,9 +20,10 @@ def use_grpcio_key_exchange(context: ssl.SSLContext) -> None:
 
 
 def peer_context(key_and_certificate: Path) -> ssl.SSLContext:
-    """Return the context of an emulated peer.
+    """Return the TLS context of an emulated agent or framework.
 
-    It skips verifying the benchmark's own master, which would only slow down the load generator.
+    The context skips verifying the benchmark's own master, which would only slow down the load
+    generator.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -31,13 +35,13 @@ def peer_context(key_and_certificate: Path) -> ssl.SSLContext:
 
 
 class TlsClient(asyncio.Protocol, asyncio.Transport):
-    """The protocol of a TCP connection, and the transport of `inner`."""
+    """A TLS layer that acts as the TCP connection's protocol and as the transport of `inner`."""
 
     def __init__(self, context: ssl.SSLContext, inner: asyncio.Protocol) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing)
         self._inner = inner
-        # What was written during the handshake, or None after it.
+        # Data that is buffered until the handshake completes. None after the handshake.
         self._early: bytearray | None = bytearray()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -15,13 +15,19 @@ from master.simulator.events import EventLoop
 BASELINE: Final = "none"
 _SLOT: Final = {"slots": 1}
 _SAMPLE_S: Final = 10
-# The batch load needs a few task durations to build up.
+# The warm-up time, because the batch load takes a few task durations to reach a steady state.
 _WARM_UP_S: Final = 1000
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """Times from submission to completion in input order, and samples of the utilization."""
+    """The result of one simulation.
+
+    Attributes:
+        job_s: Each MapReduce job's time from submission to completion, in input order.
+        other_s: The same times for the other batch jobs.
+        utilization: Periodic samples of the cluster's utilization.
+    """
 
     job_s: list[float]
     other_s: list[float]

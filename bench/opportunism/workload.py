@@ -15,8 +15,8 @@ from master.simulator import experiment, workload
 REQUESTS: Final = (5, 11, 200)
 # The paper says that a fifth of all jobs are MapReduce jobs.
 OTHERS_PER_JOB: Final = 4
-# Maps per requested slot are log-normal, with the published speed-ups as parameters:
-# 60% of the values exceed 1, and the 80th percentile is 3.5.
+# The log-normal parameters (mu, sigma) of a job's map tasks per requested slot. They match the
+# paper's speed-ups: 60% of the values exceed 1, and the 80th percentile is 3.5.
 WAVES: Final = (0.29, 1.14)
 MAPS_PER_REDUCE: Final = 10
 TASK_S: Final = (30.0, 90.0)
@@ -24,7 +24,13 @@ TASK_S: Final = (30.0, 90.0)
 
 @dataclass(frozen=True)
 class Cell:
-    """A pool of slots, of which services hold some throughout. `gap_s` is between arrivals."""
+    """A simulated cluster.
+
+    Attributes:
+        slots: The total number of task slots.
+        service_slots: The slots that services occupy permanently.
+        gap_s: The mean time between arrivals of MapReduce jobs.
+    """
 
     slots: int
     service_slots: int

@@ -128,9 +128,10 @@ def hierarchy(*, flat: bool = False, phase_s: float = HOUR_S) -> Run:
 
 
 def owner_returns(want: int = 32, lend_limit: int = 32) -> Run:
-    """M3: ConsB1 and ConsB2 borrow what ConsB3 owns. After 60 s, ConsB3 declares its needs.
+    """Run experiment M3, in which a consumer takes back the slots that it has lent.
 
-    As in Megos, a share beyond the ownership is reclaimed from tasks of any age.
+    ConsB1 and ConsB2 borrow the slots that ConsB3 owns. After 60 s, ConsB3 asks for resources. As
+    in Megos, tasks of any age can be preempted, even for a share beyond the owned slots.
     """
     cluster = PlannedCluster(AGENTS, options=AllocatorOptions(fair_share_wait_s=0.0))
     settings = {

@@ -113,7 +113,7 @@ def _rows(workload: Workload, traces: Traces) -> list[Row]:
 
 
 def _simulated_rows(workload: Workload) -> list[Row]:
-    """Run the scenarios in virtual time, also with the grace period that the real runs omit."""
+    """Simulate the scenarios, including the default grace period, which the real runs omit."""
     graces_s = {"without": None, "default grace": Options().revocation_grace_s, "no grace": 0.0}
     rows = []
     for scenario in ARRIVAL_S:

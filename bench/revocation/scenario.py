@@ -5,7 +5,7 @@ The greedy framework fills every offer with 180 s tasks from the start. The reac
 inconsistently, so three interpretations are measured. All times here are unscaled.
 
 In the publication, any task may be revoked. The tasks here therefore declare a `revocation_cost` of
-0. Without it, a fair share would spare those that are over a minute old.
+0. Otherwise, fair-share preemption would spare the tasks that are over a minute old.
 """
 
 from __future__ import annotations

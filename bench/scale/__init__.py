@@ -1,8 +1,8 @@
 """Benchmark of a new framework's scheduling delay and the master's load on a full cluster.
 
-These targets are not part of the verdict. With 50,000 agents, the scheduling process uses at most
-55% of release 0.3.0's CPU per task, and all processes together 85%. With 10,000, Apache Mesos uses
-8 times as much as all processes.
+The following targets do not affect whether the benchmark passes. With 50,000 agents, the scheduling
+process uses at most 55% of release 0.3.0's CPU per task, and all processes together 85%. With
+10,000 agents, Apache Mesos uses 8 times as much CPU as all of the master's processes together.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
                 failures.append(f"{label}: {error}")
             else:
                 rows += _rows(label, load, theirs) + _ratios(load, theirs, results)
-    # The worst run decides.
+    # Judge the benchmark by the worst run on the largest cluster.
     load = loads[-1]
     p95_s = max(percentile(_delays(load, each), 95) for each in largest)
     busy = min(each["steady"]["running"] for each in largest) / (load.agents * load.slots)
@@ -162,7 +162,7 @@ def _delays(load: Load, results: dict[str, Any]) -> list[float]:
 
 
 def _task_cpu_s(results: dict[str, Any], program: str | None = None) -> float:
-    """Return the CPU per task of one of the master's programs, or of all."""
+    """Return the master's CPU seconds per task, for one `program` or for all its processes."""
     steady = results["steady"]
     usage = steady if program is None else steady["programs"][program]
     return float(usage["cpu_s"] / max(1, steady["launched"]))

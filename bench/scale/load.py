@@ -129,8 +129,9 @@ class LoadGenerator:
                 for number in range(first, min(first + load.together, load.agents)):
                     SleepAgent(world, number, load.slots, wheel).register(connection)
 
-        # A master counts real agents as it accepts their connections, and starts its front ends
-        # after FIRST_AGENTS. Agents that share a connection count only once they have registered.
+        # The master starts its front-end processes once it has FIRST_AGENTS agents. Real agents
+        # count as soon as they connect, but emulated agents that share a connection count only once
+        # registered. Register that many before connecting the others.
         if load.together > 1 and load.agents > FIRST_AGENTS:
             await connect_agents(islice(firsts, math.ceil(FIRST_AGENTS / load.together)))
             await self._until(
@@ -166,7 +167,8 @@ class LoadGenerator:
                 for _ in range(load.probes):
                     runs.append(await probe.run(load.probe_s, load.probe_within_s))
             except TimeoutError:
-                # The other figures of an overloaded master are still worth reporting.
+                # Record the timeout and go on, because an overloaded master's other measurements
+                # are still useful.
                 self._world.report_error("a probe timed out, so its delay is a lower bound")
                 runs.append({"finished": load.probe_s + load.probe_within_s})
             return runs
@@ -246,7 +248,7 @@ class LoadGenerator:
 
 
 class MesosLoadGenerator(LoadGenerator):
-    """The same load over the protocols of Apache Mesos."""
+    """A `LoadGenerator` that speaks the protocols of Apache Mesos."""
 
     async def _connect(self, *, agents: bool) -> Connection:
         link = (AgentLink if agents else SchedulerLink)(self._master, self._world)

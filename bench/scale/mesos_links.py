@@ -1,6 +1,6 @@
 """Connections that carry the emulated agents and frameworks to an Apache Mesos master.
 
-They translate only the transport, so both masters serve the same workload code.
+Only the transport is translated, so the same workload code runs against Mesos and mesos-py.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _AGENT_FEATURES: Final = Field(2).of(b"1.11.0") + b"".join(
 
 
 class _Link(Connection):
-    """A replacement for the HTTP/2 connection that also writes once per loop iteration."""
+    """A `Connection` to Apache Mesos. Like its base class, it writes once per loop iteration."""
 
     def __init__(self, master: Address, world: World) -> None:
         super().__init__(str(master))

@@ -15,7 +15,7 @@ _POLL_S: Final = 0.1
 
 
 class Cluster:
-    """Daemons on default flags, except that tasks do not switch to the users that submit them."""
+    """A master and agents with default flags, except that tasks run as the agent's user."""
 
     def __init__(self, running: Processes) -> None:
         self.running = running

@@ -38,7 +38,8 @@ _LONG_SHARE: Final = 0.2
 # This arrival rate demands 120% of the GPUs' capacity, so that a queue forms.
 _JOBS_PER_HOUR: Final = 9.6
 _USERS: Final = 8
-# Arrivals are generated from this long before time 0, which exceeds the longest job.
+# Arrivals start this long before time 0, so that the cluster is already busy. The period exceeds
+# the longest job.
 _HISTORY_S: Final = 7 * 86_400
 _COLUMNS: Final = ("submit", "job", "user", "cpus", "mem", "gpus", "duration", "time_limit")
 _GPUS: Final = Resources.parse(AGENT).scalars["gpus"]
@@ -54,7 +55,7 @@ class Sample(NamedTuple):
 
 
 def run(quick: bool, source: Path | None = None, runs: int | None = None) -> Result:
-    """Measure this tree, or the checkout `source`, with the seeds from 0 to `runs` - 1."""
+    """Measure this checkout, or the checkout `source`, with seeds 0 to `runs` - 1."""
     hours, seeds = 1 if quick else HOURS, range(runs or 1)
     rows, idle, details = [], [], {}
     for label, has_limits in (("no time limits", False), ("time limits", True)):
@@ -92,7 +93,7 @@ def run(quick: bool, source: Path | None = None, runs: int | None = None) -> Res
 
 
 def write_trace(path: Path, hours: int, seed: int, *, has_limits: bool) -> Path:
-    """Write the jobs of a seed. A time limit is one to three times the job's duration."""
+    """Write a random job trace. Each time limit is one to three times the job's duration."""
     with path.open("w", newline="") as file:
         rows = _rows(hours, random.Random(seed), has_limits=has_limits)
         csv.writer(file).writerows([_COLUMNS, *rows])
@@ -141,7 +142,10 @@ def _gpus(job: TraceJob) -> int:
 
 
 def best_fit_queue(jobs: Sequence[TraceJob]) -> list[Start]:
-    """Start each job that fits, oldest first, on the fullest agent, without shares or bookings."""
+    """Simulate a best-fit baseline that ignores fair shares and never reserves resources.
+
+    Each job that fits starts on the fullest agent, oldest job first.
+    """
     free, arrivals = [_GPUS] * AGENTS, list(reversed(jobs))
     waiting: list[TraceJob] = []
     running: list[tuple[float, int, int]] = []

@@ -16,7 +16,8 @@ MAX_START_S: Final = 3.0
 AGE_S: Final = 600
 RUNS: Final = 9
 _SHORT: Final = ("--user", "bob", "--time-limit", "1m")
-# Long enough for the paused task to resume, so that each command has to pause one again.
+# The delay between commands. It lets the paused task resume, so that every command has to pause a
+# task.
 _GAP_S: Final = 3.0
 
 

@@ -1,4 +1,4 @@
-"""Benchmark of advance reservations: how punctually one starts on a busy cluster."""
+"""Benchmark of how punctually an advance reservation starts on a busy cluster."""
 
 from __future__ import annotations
 
@@ -41,7 +41,11 @@ def run(quick: bool, runs: int | None = None) -> Result:
 
 @step
 def _measure(lead_s: int) -> tuple[float, float, int]:
-    """Return the gang's time to start on an idle cluster, its delay, and the kills."""
+    """Run a gang in an advance reservation on a busy cluster.
+
+    Returns the gang's start-up time on an idle cluster, its delay after the reservation begins, and
+    the number of killed tasks.
+    """
     with processes() as running:
         cluster = Cluster(running)
         cluster.time_to_start_s(*_GANG)
@@ -56,7 +60,8 @@ def _measure(lead_s: int) -> tuple[float, float, int]:
         size = "--resources", f"cpus:{CPUS // AGENTS};mem:4096", "--count", str(AGENTS)
         cluster.call("calendar create", "bench", "--role", "lab", *period, *size)
         time.sleep(max(0.0, start_s - time.time()))
-        # Submitted earlier, the gang could start on its role's share instead of the reservation.
+        # Submit the gang only now. Earlier, it could start on its role's fair share instead of the
+        # reservation.
         delay_s = cluster.last_start_s(*_GANG) - start_s
         time.sleep(_LIMIT_S)
         if backlog.poll() is not None:

@@ -35,7 +35,7 @@ QUICK: Final = Scale(shrink=24, speed=200, merge=4, max_jobs=1)
 SEEDS: Final = 3
 # Above this mean utilization, the host's CPUs lengthen the jobs noticeably.
 MAX_HOST_PERCENT: Final = 80.0
-# For the median speed-up on the real frameworks.
+# The minimum median speed-up of each workload, when it runs on the real frameworks.
 TARGETS: Final = {FACEBOOK: 1.14, LARGE: 1.9, ALS: 1.26, MPI: 0.96}
 
 
@@ -75,8 +75,8 @@ def run(quick: bool) -> Result:
 def _measure_real(scale: Scale, seeds: int) -> tuple[list[Comparison], dict[str, list[float]]]:
     """Return the comparison for each seed, and the host's CPU utilization by mode.
 
-    Only the Facebook mix has random arrivals, so all seeds use seed 0 of the other workloads,
-    whose static partitions then need to run only once.
+    Only the Facebook mix has random arrivals, so the other workloads always use seed 0. Their
+    static partitions therefore need to run only once.
     """
     first = generate(scale, 0)
     mixes = [generate(scale, seed)[NAMES.index(FACEBOOK)] for seed in range(seeds)]

@@ -39,7 +39,7 @@ Submit = Callable[[Job], Poll]
 
 @dataclass(frozen=True)
 class Site:
-    """Where a workload runs.
+    """The cluster and settings with which one workload runs.
 
     Attributes:
         name: The workload, which is also the framework name and role.

@@ -20,12 +20,12 @@ from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
 _FOREVER_S: Final = float("inf")
-# Maps end on multiples of this, so that one allocation cycle handles many of them.
+# Map tasks end at multiples of this interval, so that one allocation cycle handles many of them.
 _MAP_GRID_S: Final = 0.5
 
 
 class _Framework(VirtualFramework):
-    """A virtual framework that declares needs and is told about revocations."""
+    """A simulated framework that declares its resource demand and is notified of preemptions."""
 
     def __init__(self, cluster: VirtualCluster, role: str) -> None:
         self.on_asked_back: Callable[[AskedBack], None] = lambda _: None
@@ -78,7 +78,7 @@ class Model(ABC):
 
     @abstractmethod
     def _needs(self) -> list[Need]:
-        """Return the demand to declare."""
+        """Return the running and waiting tasks to declare to the master, as `Need` objects."""
 
     def _slot_needs(self, held: int, waiting: int = 0, *, gang: bool = False) -> list[Need]:
         needs = Need("running", self._slot, held), Need(WAITING, self._slot, waiting, gang=gang)
@@ -225,7 +225,7 @@ class ExecutorModel(Model):
         self._dispatch()
 
     def _hand_back(self) -> None:
-        """Release each revoked executor once it is idle, or an idle one on its agent instead."""
+        """Release each revoked executor if it is idle, or else an idle executor on its agent."""
         for executor, agent_id in list(self._leaving.items()) if self._idle else ():
             spare = (
                 each
@@ -238,7 +238,8 @@ class ExecutorModel(Model):
 
     def _release(self, executor: str) -> None:
         del self._idle[executor]
-        # The kill is reported at once, and must not interrupt the caller.
+        # Defer the kill, because its status update is delivered synchronously and would interrupt
+        # the caller.
         self._loop.after(0, self._framework.kill, self.held.pop(executor))
 
     def _on_offers(self) -> None:

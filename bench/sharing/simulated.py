@@ -58,7 +58,7 @@ def compare_all(experiments: Sequence[Sequence[Workload]], nodes: int) -> list[C
 
 
 def simulate(workloads: Sequence[Workload], nodes: int, *, shared: bool) -> Run:
-    """Run the workloads on one cluster of `nodes`, or on an equal part of it each."""
+    """Simulate the workloads on one `shared` cluster, or on equal static partitions."""
     loop, run = EventLoop(), Run.empty()
     frameworks: dict[str, Model] = {}
     schedules = [Schedule(workload) for workload in workloads]

@@ -37,7 +37,7 @@ class Run:
             self.shares[resource][name].append(round(shares[resource].get(name, 0.0), 4))
 
     def with_workload(self, name: str, other: Run) -> Run:
-        """Return this static run with one workload's partition replaced by that of `other`."""
+        """Return a copy of this statically partitioned run, with workload `name` from `other`."""
         combined = Run.empty()
         combined.jobs.update({**self.jobs, name: other.jobs[name]})
         for at_s in sorted({*self.times_s, *other.times_s}):
@@ -52,7 +52,7 @@ class Run:
         return combined
 
     def share_at(self, resource: str, name: str, at_s: float) -> float:
-        """Return a workload's latest sample at a time, or 0 outside of the run."""
+        """Return a workload's share of a resource at time `at_s`, or 0 outside of the run."""
         index = bisect.bisect_right(self.times_s, at_s)
         return self.shares[resource][name][index - 1] if index and at_s <= self.end_s else 0.0
 

@@ -67,7 +67,8 @@ def train(checkpoint: Path, steps: int) -> bool:
     model = nn.Sequential(nn.Linear(FEATURES, 32), nn.Tanh(), nn.Linear(32, 1))
     optimizer = torch.optim.SGD(model.parameters(), lr=0.01, momentum=0.9)
 
-    # Only one rank reads, because a network file system may show the others an older file.
+    # Only rank 0 reads the checkpoint, because a network file system may show other ranks a stale
+    # file.
     loaded = [torch.load(checkpoint) if is_leader and checkpoint.exists() else None]
     dist.broadcast_object_list(loaded)
     done = 0

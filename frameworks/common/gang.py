@@ -28,11 +28,14 @@ class Placement(Enum):
 
 @dataclass(frozen=True)
 class GangRequest:
-    """A request for `slots` slots of size `each`; a slot cannot span agents.
+    """A request for a gang's resources. Invalid arguments raise InvalidValue.
 
-    `per_agent` limits the slots on one agent (None for no limit). `same` names an attribute whose
-    value must be the same on all of the gang's agents. `same_is_preferred` makes that a preference.
-    Invalid arguments raise InvalidValue.
+    Attributes:
+        slots: The number of slots. A slot cannot span agents.
+        each: The resources of one slot.
+        per_agent: The maximum number of slots on one agent, or None for no limit.
+        same: An attribute, such as "rack", whose value must be equal on all of the gang's agents.
+        same_is_preferred: Whether `same` is a preference rather than a requirement.
     """
 
     slots: int
@@ -65,7 +68,7 @@ class GangRequest:
         return scale_resources(self.each, self.slots)
 
     def need(self, name: str) -> Need:
-        """Return the request as a gang need."""
+        """Return the `Need` that declares this gang's demand to the master."""
         limit = self.max_per_agent if self.max_per_agent < self.slots else 0
         need = Need(name, self.each, self.slots, gang=True, per_agent=limit)
         return replace(need, same=self.same, same_is_preferred=self.same_is_preferred)
@@ -75,7 +78,7 @@ class GangRequest:
         return min(self._room_in(resources), self.max_per_agent)
 
     def _room_in(self, resources: Resources) -> int:
-        """Return the slots that fit on an agent, which may be more than the gang has."""
+        """Return how many slots fit in an agent's `resources`, even if the gang needs fewer."""
         amounts = usable(resources).scalars
         fit = min(amounts.get(name, 0) // milli for name, milli in self.each.scalars.items())
         return min(fit, self.max_per_agent) if self.max_per_agent < self.slots else fit
@@ -205,8 +208,8 @@ class Gang:
         """Return the slots to place on each agent, or None if the gang does not fit yet.
 
         `pack` uses as few of the offered agents as possible and `spread` as many. The caller
-        declines held offers that the result does not use. Without `last_resort`, a gang that needs
-        a machine that is due for maintenance does not fit.
+        declines held offers that the result does not use. If `last_resort` is false, placements on
+        machines that are due for maintenance are rejected.
         """
         due = {offer.agent_id for offer in self._held.values() if offer.last_resort}
         values = {offer.agent_id: offer.value for offer in self._held.values()}

@@ -1,4 +1,4 @@
-"""The unanswered commits of a scheduler that stores its tasks before it claims resources."""
+"""Track a scheduler's transactions from their creation until the master's final result."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ from mesos_py.v1.cell_pb2 import CommitResult
 
 
 class OpenCommit(NamedTuple):
-    """A pending commit. `claimed` has its resources by agent, which the cell view shows as free."""
+    """A transaction that awaits its result.
+
+    `claimed` holds the transaction's resources by agent. The `CellView` still shows these resources
+    as free.
+    """
 
     job: str
     task_ids: list[str]
@@ -20,7 +24,7 @@ class OpenCommit(NamedTuple):
 
 
 class OpenCommits:
-    """Commits from their creation until their final result."""
+    """The transactions for which the master has not yet sent a final result."""
 
     def __init__(self, prefix: str, limit: int) -> None:
         """Allow `limit` commits at once. `prefix` must make the transaction IDs unique."""
@@ -50,7 +54,7 @@ class OpenCommits:
         self._open[message.transaction_id] = OpenCommit(message.job, task_ids, claimed)
 
     def settle(self, result: CommitResult) -> OpenCommit | None:
-        """Remove and return the commit of a final result, or return None for any other result."""
+        """Stop tracking and return the commit for `result`. Return None if pending or unknown."""
         if result.outcome == CommitResult.PENDING:
             return None
         return self._open.pop(result.transaction_id, None)

@@ -32,7 +32,8 @@ def _size(default_unit: str) -> Kind[int]:
 def size_option(option: str, given: str) -> str:
     """Translate the value of a memory option to a size that Spark and the JVM accept.
 
-    Spark has no fractions and no "MiB", and -Xmx has no "MB". Raises InvalidValue naming `option`.
+    Spark rejects fractions and the suffix "MiB", and -Xmx rejects "MB". Raises InvalidValue naming
+    `option`.
     """
     if match := _JVM_SIZE.fullmatch(given.strip()):
         return match[1] + (match[2] or "")

@@ -18,7 +18,8 @@ MAX_WORKERS: Final = 2000
 # Long enough for an engine to restart a worker's process within its task.
 ABSENT_S: Final = 15.0
 START_S: Final = 120.0
-# An engine counts as working for this long after its last task, which bridges short pauses.
+# An engine, such as Dask, still counts as busy for this long after its last task, so that short
+# gaps do not lower its demand.
 LINGER_S: Final = 10.0
 # The backoff before a revoked idle worker is replaced. An immediate replacement would be revoked
 # again.
@@ -48,7 +49,7 @@ class WorkerPool(ExecutorPool):
         super().__init__(name, shape, rules)
         self._absent_since_s: dict[str, float] = {}
         self._stated_need: int | None = None
-        # Whether the target was raised and has not been reached since.
+        # Whether the target number of workers was raised and has not been reached since.
         self._growing = False
         self._working_until_s = 0.0
         self._regrow = Backoff(REGROW_FIRST_S, REGROW_CAP_S)
@@ -59,10 +60,14 @@ class WorkerPool(ExecutorPool):
         return self._wanted
 
     def scale(self, count: int, needed: int | None = None) -> None:
-        """Set the target. `schedule` retires lost workers first, then starting, then idle ones.
+        """Set the target number of workers.
 
-        `needed` is the number to declare as needs. By default, that is the target while it is
-        being reached or the engine has work, and otherwise the number of busy workers.
+        To shrink the pool, `schedule` retires lost workers first, then starting workers, then idle
+        workers.
+
+        `needed` is the number of workers to declare as demand to the master. It defaults to the
+        target while the pool is growing or the engine has work, and to the number of busy workers
+        otherwise.
         """
         count = min(count, MAX_WORKERS)
         self._growing = self._growing or count > self._wanted
@@ -111,7 +116,8 @@ class WorkerPool(ExecutorPool):
         return super().status(status, now_s)
 
     def schedule(self, now_s: float) -> PoolCommands:
-        # The engine leaves lost workers out of its target, so they must not displace live ones.
+        # Retire lost workers first. The engine's target does not count them, so keeping them would
+        # push out live workers.
         lost = [
             m.task_id
             for m in self._pool

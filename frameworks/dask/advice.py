@@ -9,7 +9,7 @@ log = logs.get("dask")
 
 
 class Advice:
-    """A log of workers' problems, which remembers the latest ones to explain a `KilledWorker`."""
+    """Logs workers' problems, and remembers the latest to explain a `KilledWorker` exception."""
 
     def __init__(self, sizing: Sizing) -> None:
         self._sizing = sizing
@@ -41,6 +41,6 @@ class Advice:
             log.warning("your module is shadowed", name=module, advice=advice)
 
     def add_notes(self, error: BaseException) -> None:
-        """Add the problems that may have killed a worker to an exception."""
+        """Attach notes to `error` about the problems that may have killed a worker."""
         for note in filter(None, (self._memory_kill, self._unreadable_task)):
             error.add_note(note)

@@ -60,7 +60,7 @@ def _close_streams_on_cancel(listener: object) -> None:
 
 
 def _task_of(state: WorkerState) -> str:
-    """Return the name of a worker's task, for tasks that run several workers."""
+    """Return the name of the mesos-py task that runs a worker, given several workers per task."""
     return str(state.name).rpartition("-")[0]
 
 
@@ -85,7 +85,7 @@ def _upload_of(
 
 
 class _SchedulerEvents(SchedulerPlugin):
-    """A plugin that reports the scheduler's shutdown and the events that it logs."""
+    """A Dask plugin that reports the Dask scheduler's shutdown and logged events."""
 
     name = "mesos-py"
 
@@ -158,7 +158,7 @@ class MesosCluster(SpecCluster):
             cores: dask-jobqueue's name for `cpus`.
             memory: dask-jobqueue's name for `mem`. A number is in bytes.
             processes: Workers per task, which divide its threads and memory. Defaults to 1, or
-                with `cores` to dask-jobqueue's choice: one per core up to 4, then about its root.
+                with `cores` as in dask-jobqueue: one per core up to 4, then about sqrt(cores).
             gpus: GPUs per task. Its workers divide them, and have them as the Dask resource `GPU`.
             resources: Other devices or custom resources per task, such as `{"fpgas": 1}`. They
                 are divided likewise, and keep their names in Dask.
@@ -171,7 +171,7 @@ class MesosCluster(SpecCluster):
             python: The workers' interpreter. Defaults to this one's path, or an image's `python3`.
             env: Environment variables of the workers.
             uris: Files to fetch into each worker's directory, from which it imports modules.
-            upload: Local files and folders to copy there, as they are now.
+            upload: Local files and folders to snapshot and copy into each worker's directory.
             upload_exclude: Shell patterns for names to leave out of uploaded folders.
             host: Address at which workers reach the scheduler. Defaults to this machine's address
                 on the route to the master.
@@ -203,7 +203,7 @@ class MesosCluster(SpecCluster):
             resources=resources,
         )
         container = settings.container_of(image, _as_list(mounts))
-        # The number of tasks.
+        # The target size of the cluster, in mesos-py tasks rather than Dask workers.
         self._target = self._sizing.tasks_for("n_workers", n_workers)
         self._program = WorkerProgram(python, env or {}, _as_list(uris), in_image=bool(image))
         security = settings.choose_security(security, self._private)
@@ -255,7 +255,8 @@ class MesosCluster(SpecCluster):
         """The launched tasks that are not retiring, by ID, with `name`, `host` and `state`."""
         launched = () if self.status == Status.closed else self._pool.view.workers
         tasks = {each.name: each for each in launched if each.state != "retiring"}
-        # The pool's view lags behind the scheduler.
+        # Take each worker's state from the Dask scheduler, which is more current than the worker
+        # pool.
         for name, busy in self._registered(tasks).items():
             tasks[name] = replace(tasks[name], state="busy" if busy else "idle")
         return tasks
@@ -294,16 +295,16 @@ class MesosCluster(SpecCluster):
     scale_up = scale
 
     async def scale_down(self, workers: Iterable[str]) -> None:
-        """Remove the tasks named by task or worker name, and lower the target accordingly."""
+        """Remove tasks, given by task or worker name, and lower the cluster's target size."""
         names, retire = set(workers), set()
         running = names & {str(ws.name) for ws in self.scheduler.workers.values()}
         for task in self._pool.view.workers:
             own = set(self._sizing.worker_names(task.name))
             if task.name in names:
                 names = names - {task.name} | own
-            # `Adaptive` may name a single worker that has not connected, although the rest of its
-            # task is needed. Starting tasks are not retired by name either: lowering the target
-            # lets the pool drop unlaunched tasks first.
+            # Do not retire a task just because `Adaptive` names one unconnected worker, since the
+            # task's other workers may be needed. Do not retire starting tasks by name either:
+            # lowering the target lets the worker pool drop unlaunched tasks first.
             if own & running or (own <= names and task.state != "starting"):
                 names -= own
                 retire.add(task.name)
@@ -320,9 +321,10 @@ class MesosCluster(SpecCluster):
         maximum_jobs: int | None = None,
         **kwargs: Any,
     ) -> Adaptive:
-        """Scale with the scheduler's load.
+        """Scale the cluster automatically with the Dask scheduler's load.
 
-        Takes the arguments of `SpecCluster.adapt`, and bounds on the number of tasks (jobs).
+        Takes the arguments of `SpecCluster.adapt`, plus `minimum_jobs` and `maximum_jobs`, which
+        bound the number of mesos-py tasks.
         """
         processes, limit = self._sizing.processes, self._sizing.max_workers
         maximum = whole_number("maximum", limit if maximum == math.inf else maximum, 0, limit)
@@ -365,8 +367,7 @@ class MesosCluster(SpecCluster):
 
     # --- SpecCluster hooks -----------------------------------------------------------------------
 
-    # The pool starts and stops the workers. The next three overrides keep SpecCluster from doing
-    # so.
+    # `_pool` starts and stops the workers. The next three overrides keep SpecCluster from doing so.
 
     def __await__(self) -> Generator[Any, Any, Self]:
         if self.status in (Status.created, Status.starting):
@@ -380,7 +381,7 @@ class MesosCluster(SpecCluster):
         Cluster._update_worker_status(self, op, msg)
 
     def _scaling_status(self) -> str:
-        # The notebook widget counts the requested workers here.
+        # Dask's notebook widget reads the number of requested workers from `worker_spec`.
         self.worker_spec: dict[str, Any] = {name: {} for name in self.plan}
         return str(super()._scaling_status())
 
@@ -439,7 +440,7 @@ class MesosCluster(SpecCluster):
         return Scheduler(**options)
 
     def _scheduler_closing(self) -> None:
-        """Follow a scheduler that closes by itself, as it does after its `idle_timeout`."""
+        """Close the cluster when the Dask scheduler shuts down, as after its `idle_timeout`."""
 
         async def close() -> None:
             await self.scheduler.finished()
@@ -448,7 +449,7 @@ class MesosCluster(SpecCluster):
         if self.status == Status.running:
             log.warning("closing the Dask cluster", reason="its scheduler has shut down")
             self._pool.scale(0)
-            # SpecCluster would try to connect to the closed scheduler until the timeout.
+            # Otherwise, SpecCluster would try to reach the closed scheduler until it timed out.
             self.shutdown_scheduler = False
             self.loop.add_callback(close)
 
@@ -462,10 +463,11 @@ class MesosCluster(SpecCluster):
         self._pool.scale(self._target)
 
     def _registered(self, tasks: Iterable[str]) -> dict[str, bool]:
-        """Return the tasks that have all their workers, and whether each has work or data."""
+        """Return whether each task has work or data, omitting tasks with unconnected workers."""
         complete = {}
         for task in tasks:
-            # Unlike iteration, lookups are safe outside the scheduler's thread.
+            # Look up workers by name, because iterating over the Dask scheduler's dictionaries from
+            # another thread is unsafe.
             addresses = map(self.scheduler.aliases.get, self._sizing.worker_names(task))
             states = [self.scheduler.workers.get(address or "") for address in addresses]
             if all(states):
@@ -473,7 +475,8 @@ class MesosCluster(SpecCluster):
         return complete
 
     def _observe(self, *started: str) -> None:
-        # The pool replaces a task that stays short of a worker.
+        # Report only tasks whose workers have all connected, so that the worker pool replaces a
+        # task that keeps missing a worker.
         complete = self._registered(task.name for task in self._pool.view.workers)
         self._pool.observe(dict.fromkeys(started, True) | complete)
         workers = self.scheduler.workers.values()

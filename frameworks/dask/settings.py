@@ -107,7 +107,7 @@ def choose_security(security: Security | bool | None, cluster_is_secure: bool) -
 def scheduler_settings(
     options: Mapping[str, Any], host: str | None, security: Security, *, private: bool
 ) -> dict[str, Any]:
-    """Return the arguments of the scheduler, except a default host. Raises InvalidValue."""
+    """Return the Dask scheduler's arguments, with no default for the host. Raises InvalidValue."""
     known = _parameters(Scheduler)
     for name, value in options.items():
         field = f"scheduler_options[{name!r}]"
@@ -155,7 +155,8 @@ def worker_settings(
         text = f"does not divide {cpus} CPUs evenly, so each task runs only {threads} threads"
         warnings.warn(f"processes={sizing.processes} {text}", stacklevel=3)
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
-    # Merge `config` here. The nanny would replace whole sections, and only for its worker.
+    # Merge the `config` option here. Dask's `Nanny` would replace whole sections, and would apply
+    # the option to its worker but not to itself.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
     if assigned := sizing.worker_resources:
         # The nanny's `resources` argument overrides dask.config, so include the configured
@@ -177,9 +178,9 @@ def worker_settings(
 
 
 def listening_options(scheduler: str, options: Mapping[str, Any]) -> dict[str, str]:
-    """Return defaults that keep a worker on loopback if its scheduler is there.
+    """Return options that bind a worker to loopback if its Dask scheduler is on loopback.
 
-    Dask's workers would listen on all addresses.
+    By default, Dask workers listen on all addresses.
     """
     host = get_address_host(scheduler)
     if not is_loopback(host) or any(options.get(name) for name in _ADDRESS_OPTIONS):
@@ -194,7 +195,10 @@ def _parameters(server: type) -> set[str]:
 
 
 def _worker_config(extra: Mapping[str, Any], env: Mapping[str, str]) -> dict[str, Any]:
-    """Return this process's changes to dask.config, and `extra`, whose keys may have dots."""
+    """Return the workers' dask.config: this process's non-default settings, merged with `extra`.
+
+    The keys of `extra` may be dotted paths.
+    """
     config = _changes(dask.config.config, dask.config.merge(*dask.config.defaults))
     # These make the client use this cluster. Tasks on workers choose their own scheduler.
     for name in ("scheduler", "scheduler-address"):

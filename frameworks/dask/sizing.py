@@ -1,4 +1,4 @@
-"""The size of a Dask task, and its division into worker processes."""
+"""The size of a mesos-py task in a Dask cluster, and its division into worker processes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Sizing:
     """The resources of one task, which dask-jobqueue calls a job, and its number of workers.
 
     Attributes:
-        mem_field: The name by which the user knows the memory argument.
+        mem_field: The name of the memory argument, "mem" or "memory", to use in messages.
     """
 
     task: ExecutorSize
@@ -92,7 +92,7 @@ class Sizing:
         return MAX_WORKERS * self.processes
 
     def tasks_for(self, field: str, workers: float) -> int:
-        """Return the number of tasks that have at least `workers`. Raises InvalidValue."""
+        """Return the number of tasks needed to run `workers` workers. Raises InvalidValue."""
         return math.ceil(whole_number(field, workers, 0, self.max_workers) / self.processes)
 
     def worker_names(self, task: str) -> list[str]:

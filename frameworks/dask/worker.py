@@ -1,4 +1,4 @@
-"""The program of a worker task: Dask nannies that hand over their data on SIGTERM."""
+"""Run Dask workers in a mesos-py task. On SIGTERM, they move their data to other workers."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ if TYPE_CHECKING:
     from distributed import Nanny, Security
 
 MODULE: Final = "frameworks.dask.worker"
-# A JSON object with "config" for dask.config, "security" for Security, "nanny" for Nanny, the
-# workers' "names", and the task's "devices".
+# The environment variable with the task's settings. Its value is a JSON object with "config" for
+# dask.config, "security" for Security, "nanny" for Nanny, the workers' "names", and the task's
+# "devices".
 SETTINGS_VARIABLE: Final = "MESOS_PY_DASK_WORKER"
 NOT_INSTALLED: Final = "Dask's distributed package is not installed: pip install 'mesos-py[dask]'"
 # Topics of the events that workers log on the scheduler.
@@ -57,7 +58,8 @@ def shadowed_modules(sandbox: Path) -> list[str]:
 def _report_import_problems(worker: Any, shadowed: list[str]) -> None:
     """Make `worker` tell the scheduler about shadowed modules and tasks that it cannot unpickle.
 
-    After such a task, Dask closes the worker with status 0 and leaves the cause only in its log.
+    When unpickling fails, Dask closes the worker with status 0 and records the cause only in the
+    worker's log.
     """
     from distributed.comm.core import CommClosedError
 
@@ -114,7 +116,8 @@ async def _serve(settings: dict[str, Any]) -> None:
     options["worker_class"] = functools.partial(_create_worker, class_name, sandbox)
     security = Security(**settings["security"])
     await _check_reachable(options["scheduler_ip"], security)
-    # A worker can hold data before its nanny has finished starting.
+    # Handle SIGTERM before starting the nannies, because a worker can receive data before its nanny
+    # has finished starting.
     terminated = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
 
@@ -132,9 +135,10 @@ async def _serve(settings: dict[str, Any]) -> None:
 
 
 def _unlink_semaphores() -> None:
-    """Remove the names of the nannies' semaphores, which SIGKILL would leave in /dev/shm.
+    """Unlink the nannies' semaphores, which SIGKILL would leave in /dev/shm.
 
-    The workers have opened them by now. multiprocessing has no public way to do this early.
+    The workers have already opened the semaphores. `multiprocessing` has no public API for
+    unlinking them early.
     """
     for finalizer in list(getattr(multiprocessing.util, "_finalizer_registry", {}).values()):
         if getattr(finalizer._callback, "__qualname__", "") == "SemLock._cleanup":
@@ -174,7 +178,8 @@ def main() -> None:
     except MesosPyError as error:
         sys.exit(error.message)
     except RuntimeError as error:
-        # The client shows only the end of the log, where Dask says just "failed to start".
+        # Print the root cause last. The client shows only the end of the log, and Dask's own error
+        # says just "failed to start".
         traceback.print_exc()
         cause: BaseException = error
         while cause.__cause__ is not None:

@@ -14,7 +14,8 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1.agent_operator_pb2 import Call
 
-# Calls that need only a login. Their handlers filter the response, authorize it, or do nothing.
+# Calls that any authenticated caller may make. The handler of each call filters its response,
+# checks permissions itself, or does nothing.
 _LOGIN_ONLY: Final = frozenset(
     {
         *(Call.GET_HEALTH, Call.GET_VERSION, Call.GET_LOGGING_LEVEL, Call.GET_AGENT),

@@ -80,10 +80,10 @@ class ExecutorAuth:
         return self._required
 
     def precheck(self, token: str, peer: str, uid: int | None = None) -> bool:
-        """Raise Unauthenticated, before the request body is read, if no call could succeed.
+        """Authenticate an executor's request as far as possible before its body is read.
 
         Returns False if the peer has no valid credentials but may be an executor that needs no
-        token.
+        token. Raises Unauthenticated if every call from this peer would be rejected.
         """
         if not self._required or uid is not None or self.bearer(token) is not None:
             return True

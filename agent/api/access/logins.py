@@ -59,7 +59,7 @@ class Logins:
 
     @contextlib.contextmanager
     def http(self, request: web.Request, needed: Access) -> Iterator[Caller]:
-        """Check a request to a route that also accepts credentials unknown to the guard.
+        """Admit an HTTP request to a route that also accepts credentials unknown to `Guard`.
 
         The connection is closed if the caller loses its rights. Raises as `access.admit` does.
         """
@@ -82,7 +82,7 @@ class Logins:
 
     @contextlib.contextmanager
     def grpc(self, context: Context) -> Iterator[Caller]:
-        """Identify the peer of a gRPC call, and interrupt the call if it loses its rights.
+        """Yield the caller of a gRPC call, and interrupt the call if its access is revoked.
 
         Raises Unauthenticated, or Forbidden when a permission is withdrawn.
         """
@@ -91,9 +91,10 @@ class Logins:
             yield caller
 
     def identify(self, context: Context) -> tuple[Caller, Caller]:
-        """Return the caller of a gRPC call, and its peer as the guard knows it.
+        """Return (caller, peer) for a gRPC call. Raises Unauthenticated.
 
-        They differ for the master and for executors. Raises Unauthenticated.
+        `peer` is the identity that `Guard` determined. `caller` is the same identity, unless the
+        call carries the bearer token of the master or of an executor.
         """
         token, policy = bearer_token(grpc_authorization(context)), self.guard.policy
         caller: Caller | None = None

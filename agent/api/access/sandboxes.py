@@ -43,7 +43,8 @@ class SandboxDenied(Exception):
     def __init__(self, user: str) -> None:
         super().__init__(user)
         self.user = user
-        # Set if the whole sandbox is denied: the error that a missing sandbox would give.
+        # The error that a missing sandbox would give, used to hide that the sandbox exists. Set
+        # only if access to the whole sandbox is denied.
         self.unknown: NotFound | None = None
 
 
@@ -76,8 +77,8 @@ def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
         allowed, acl = caller.policy.authorizer.decide(
             caller.principal, Action.ACCESS_SANDBOXES, denied.user
         )
-        # If the ACLs allow the caller, it may be the master relaying for a restricted client, so do
-        # not name the user.
+        # A caller that the ACLs allow may be the master, relaying for a client with fewer
+        # permissions. In that case, the error must not reveal the sandbox's user.
         error = caller.denied(
             Action.ACCESS_SANDBOXES,
             denied.user,

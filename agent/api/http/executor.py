@@ -30,8 +30,8 @@ from mesos_py.v1 import executor_pb2
 log = logs.get("agent.executors")
 
 PATH: Final = "/api/v1/executor"
-# The body limit for executors that predate the executor key and so need no token. Their SUBSCRIBE
-# repeats all unacknowledged tasks.
+# The maximum request size without a token. Executors that started before the agent had its token
+# key have no token, and their SUBSCRIBE call must fit all their unacknowledged tasks.
 _UNPROVEN_BODY_BYTES: Final = 1024 * 1024
 
 Call = executor_pb2.Call

@@ -259,8 +259,9 @@ class SandboxFiles:
         try:
             run, directory = self._open_sandbox(location)
         except _Gone:
-            # Hide the removal from a restricted caller: the record of a removed sandbox has no user
-            # to check, and anyone can guess the path of the latest run.
+            # Report a removed sandbox as unknown to a caller with limited access. The sandbox's
+            # user is no longer known, so access cannot be checked, and anyone can guess the path of
+            # the latest run.
             if allowed is not None and location.run == LATEST:
                 raise _unknown(location) from None
             raise
@@ -419,7 +420,8 @@ async def send(
     ):
         if transport is not None:
             if request.secure:
-                # asyncio's fallback for TLS raises AttributeError if the connection is lost.
+                # Avoid `sendfile` over TLS, where asyncio raises AttributeError if the connection
+                # is lost.
                 sent = await _copy(response, file.fileno(), start, count)
             else:
                 sent = await asyncio.get_running_loop().sendfile(transport, file, start, count)
@@ -430,7 +432,7 @@ async def send(
 
 
 async def _copy(response: web.StreamResponse, fd: int, start: int, count: int) -> int:
-    """Write up to `count` bytes of a file to the response, and return their number."""
+    """Write up to `count` bytes of a file to the response, and return the bytes written."""
     sent = 0
     while sent < count:
         data = await asyncio.to_thread(os.pread, fd, min(CHUNK_BYTES, count - sent), start + sent)

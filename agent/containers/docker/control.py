@@ -45,10 +45,11 @@ class ContainerControl:
         self.signals = signals
 
     def locate(self, container: Container, found: ContainerState) -> None:
-        """Note how to signal a started container.
+        """Record how to signal a started container.
 
-        The agent can reach its processes only if it runs as root and sees the pids of dockerd.
-        Otherwise dockerd signals the init, which passes the signal to the whole process group.
+        The agent can signal the container's processes directly only if the agent runs as root and
+        shares dockerd's PID namespace. Otherwise dockerd signals the container's init process,
+        which passes the signal to the whole process group.
         """
         with contextlib.suppress(InvalidValue):
             container.image_signal = signal_name("STOPSIGNAL", found.stop_signal)

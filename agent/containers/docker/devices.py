@@ -17,7 +17,10 @@ def reads_cdi(dockerd: Dockerd, edits: Edits) -> bool:
 
 
 def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None:
-    """Add the devices, overriding the task's variables and parameters. Raises InvalidValue."""
+    """Add a container's devices to its create request. Raises InvalidValue.
+
+    The devices' settings override the task's environment variables and Docker parameters.
+    """
     request.config["environment"].update(spec.device_edits.env)
     if not reads_cdi(dockerd, spec.device_edits):
         _apply_edits(request, spec.device_edits)
@@ -26,7 +29,7 @@ def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None
 
 
 def _apply_edits(request: CreateRequest, edits: Edits) -> None:
-    """Apply all edits but hooks, for which the Engine API has no field."""
+    """Apply CDI container edits to the request, except hooks, which the Engine API lacks."""
     reason = "needs a dockerd that reads the agent's CDI files"
     if any(node.type == "p" for node in edits.nodes):
         raise InvalidValue("containerEdits.deviceNodes.type", "p", reason)
@@ -40,7 +43,8 @@ def _apply_edits(request: CreateRequest, edits: Edits) -> None:
     for mount in edits.mounts:
         if not mount.is_bind:
             raise InvalidValue("containerEdits.mounts.type", mount.type, reason)
-        # Programs load libraries through links, such as libcuda.so.1, that a hook would create.
+        # A CDI hook would normally create library symlinks such as libcuda.so.1. Hooks do not run
+        # here, so mount the library under each link's name too.
         path = PurePosixPath(mount.container_path)
         for target in map(str, (path, *map(path.with_name, mount.links))):
             points[target] = MountPoint(mount.host_path, target, "ro" in mount.options)

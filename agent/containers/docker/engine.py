@@ -209,7 +209,7 @@ class Engine:
         return found
 
     async def repo_digests(self, image: str) -> list[str] | None:
-        """Return an image's names of the form REPOSITORY@DIGEST, or None if it is not here."""
+        """Return an image's REPOSITORY@DIGEST names, or None if dockerd does not have the image."""
         try:
             found = await self.inspect_image(image)
         except EngineRejected as error:
@@ -258,11 +258,12 @@ class Engine:
         self, docker_id: str, *, output: bool
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect to a container's stdin, and to its stdout if `output` is set."""
-        # The default keys for detaching would swallow Ctrl-P, and they cannot be turned off.
+        # Docker's default detach keys would swallow Ctrl-P. Detaching cannot be turned off, so
+        # choose an unlikely key sequence.
         keys = ",".join(["ctrl-%5E", "ctrl-_"] * 4)
         query = f"stream=1&stdin=1&stdout={output:d}&detachKeys={keys}"
         target = f"/v{self.dockerd.api_version}/containers/{docker_id}/attach?{query}"
-        # aiohttp cannot hand over an upgraded connection.
+        # Send the HTTP request directly, because aiohttp does not expose an upgraded connection.
         headers = "Host: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
         with contextlib.ExitStack() as stack:
             try:

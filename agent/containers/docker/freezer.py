@@ -45,7 +45,8 @@ class DockerFreezer:
         try:
             await self._engine.pause(self._container.docker_id)
         except EngineRejected:
-            # dockerd refuses to pause a container twice.
+            # dockerd rejects the request if the container is already paused, which counts as
+            # success.
             found = await self._engine.inspect(self._container.docker_id)
             if found is None or not found.is_paused:
                 raise
@@ -68,8 +69,8 @@ class DockerFreezer:
             found = await self._engine.inspect(docker_id)
             if found is not None and found.is_paused:
                 raise
-            # When runc gives up on a v2 freeze, it leaves the request in place. The cgroup then
-            # freezes later, while dockerd still reports the container as running.
+            # When runc times out on freezing a v2 cgroup, the kernel may still freeze the cgroup
+            # later. dockerd then reports the container as running, so thaw the cgroup directly.
             if found is not None and found.pid and self._container.pause_failed:
                 cgroup = await asyncio.to_thread(find_freezer, found.pid, docker_id)
                 if cgroup is not None:

@@ -26,7 +26,8 @@ log = logs.get("agent.docker")
 
 T = TypeVar("T")
 
-# A pull holds one of the engine's threads while it looks up credentials.
+# Each pull occupies an `Engine` thread while it looks up credentials, so leave half of the threads
+# for other calls.
 MAX_PULLS: Final = THREADS // 2
 LOG_INTERVAL_S: Final = 10.0
 RETRY_S: Final = 1.0
@@ -57,14 +58,17 @@ class Progress:
 
 
 class LocalImage(NamedTuple):
-    """The name to create a container from, and the digest, which is "" for a local build."""
+    """An image that dockerd has.
+
+    `name` is the name to create containers from. `digest` is "" for a locally built image.
+    """
 
     name: str
     digest: str
 
 
 class ImagePuller:
-    """Makes images available to dockerd, and divides the concurrent pulls among tenants."""
+    """Makes images available to dockerd, sharing the limit on concurrent pulls among users."""
 
     def __init__(self, engine: Engine, settings: DockerSettings) -> None:
         self._engine = engine
@@ -76,7 +80,8 @@ class ImagePuller:
         policy = "always" if info.docker.force_pull_image else self._settings.pull_policy
         name = pinned_name(info.docker.image, info.image_digest)
         if policy != "always" and (found := await self._find_copy(info, requester)):
-            # A pull must not replace an image that was built or loaded on this agent.
+            # An image without a digest was built or loaded on this agent, and a pull must not
+            # replace it.
             if info.refresh_image and "@" not in name and policy != "never" and found.digest:
                 return await self._refresh(name, requester) or found
             return found
@@ -102,7 +107,8 @@ class ImagePuller:
         found = await self._find(pinned_name(info.docker.image, info.image_digest), requester)
         if found is not None or not info.image_digest:
             return found
-        # `docker load` drops the digest, so this may be the pinned image on an offline agent.
+        # Accept an image with the right tag and no digest. An offline agent may have received the
+        # pinned image through `docker load`, which drops the digest.
         tagged = await self._find(info.docker.image, requester)
         return tagged if tagged is not None and not tagged.digest else None
 
@@ -117,7 +123,7 @@ class ImagePuller:
         return LocalImage(exact, exact.partition("@")[2])
 
     async def _refresh(self, name: str, requester: Requester) -> LocalImage | None:
-        """Pull a tag again. Return None if the first try fails."""
+        """Pull a cached tag again, without retries. Return None if the pull fails."""
         try:
             async with self._slot(name, requester), asyncio.timeout(self._settings.pull_timeout_s):
                 await self._pull(name, requester, Progress())
@@ -139,7 +145,7 @@ class ImagePuller:
         call: Callable[[], Awaitable[T]],
         state: Progress | str,
     ) -> T:
-        """Repeat a call until dockerd responds. The error for a timeout includes `state`."""
+        """Retry `call` until dockerd responds. On timeout, the error message includes `state`."""
         timeout_s = self._settings.pull_timeout_s
         try:
             async with asyncio.timeout(timeout_s):

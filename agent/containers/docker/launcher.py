@@ -146,8 +146,8 @@ class DockerLauncher:
         """Create the state directories and connect to dockerd. Raises OSError, UnsupportedFormat.
 
         If dockerd is unreachable, raise Unavailable when `required` is set. Otherwise keep trying
-        in the background, and delay container operations until it responds. Signals for the
-        containers in `saved` are kept until `recover`.
+        in the background, and delay container operations until dockerd responds. Signals for the
+        containers in `saved` are queued until `recover` is called.
         """
         self._expected = dict.fromkeys(each.container_id for each in saved)
         self._make_directories()
@@ -206,7 +206,7 @@ class DockerLauncher:
             self._spawn(self._control.kill_until_gone(container))
 
     def stop(self, container_id: str, name: str) -> None:
-        """Act like `kill` with TERM, but send the signal `name` to the processes in order."""
+        """Stop a container gracefully, sending the signal `name` instead of SIGTERM."""
         if container_id in self._expected:
             self._expected_stops[container_id] = name
         if (container := self._containers.get(container_id)) is not None:
@@ -220,12 +220,12 @@ class DockerLauncher:
             self._spawn(self._control.notify(container, SIGNALS[name]))
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
-        """Return the means to find a container's processes, if the agent can see them."""
+        """Return the `Target` for signaling a container directly, or None if it has none."""
         container = self._containers.get(container_id)
         return {MAIN: container.target} if container and container.target else None
 
     def freezer(self, container_id: str) -> DockerFreezer | None:
-        """Return the means to pause a container, or None if it has exited."""
+        """Return a freezer that can pause the container, or None if the container has exited."""
         container = self._containers.get(container_id)
         if container is None:
             return None
@@ -387,8 +387,8 @@ class DockerLauncher:
             return
         if state is None or state.is_new:
             await self._remove(container)
-            # The logs are created after fetching. If they exist, the container may already have run
-            # and been removed.
+            # The log files are created after the task's URIs are fetched. If the logs exist, the
+            # container may already have run and been removed.
             stdout = Path(self._work_dir, *saved.sandbox, STDOUT)
             logs_exist = await asyncio.to_thread(os.path.lexists, stdout)
             self._failed(container, NOT_CREATED if logs_exist else RESTARTED)

@@ -56,7 +56,8 @@ class LogCopier:
     async def start(self, *, resume: bool, terminal: asyncio.StreamReader | None = None) -> None:
         """Start copying. If `resume` is set, continue from the previous agent run's position.
 
-        An attached `terminal` replaces Docker's log, which withholds a prompt until its line ends.
+        If `terminal` is given, output is read from it instead of Docker's log. The log is
+        line-buffered and would hold back a shell prompt.
         """
         self._attached = terminal is not None
         await self._run(self._load_position if resume else self._init_position)

@@ -160,7 +160,7 @@ class Position:
         return data[resume + grown :]
 
     def _has_precise_clock(self) -> bool:
-        """Return whether lines have had distinct timestamps for long enough to rely on that."""
+        """Return whether enough lines have been seen to assume that timestamps are unique."""
         return not self.coarse_clock and len(self.recent) >= _CLOCK_SAMPLES
 
     def _remember(self, time: str) -> None:

@@ -36,7 +36,8 @@ class Container:
     exited: bool = False
     # The last requested signal, and an event that is set on each request and on exit.
     signal: Signal | None = None
-    # For an ordered stop: the name of the signal to send instead of TERM, or "" for the default.
+    # The signal name passed to the launcher's `stop`, which replaces SIGTERM. "" selects the
+    # image's STOPSIGNAL, if any.
     stop_signal: str | None = None
     # The name of the image's STOPSIGNAL, or "".
     image_signal: str = ""
@@ -52,9 +53,8 @@ class Container:
     applying: bool = False
     # Whether dockerd failed or ignored the last request.
     stuck: bool = False
-    # Whether a request to pause the container has ever failed. dockerd may still carry out such a
-    # request, so `pause_cancelled` says that the container must be resumed if it turns out to be
-    # paused.
+    # `pause_failed` is set once any pause request has failed. dockerd may still carry out the
+    # request later. If `pause_cancelled` is set, such a late pause must be undone.
     pause_failed: bool = False
     pause_cancelled: bool = False
     oom_kills: int = 0

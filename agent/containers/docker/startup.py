@@ -39,7 +39,8 @@ T = TypeVar("T")
 
 # How long to wait for a start request that timed out but may still be in progress.
 START_CONFIRM_TIMEOUT_S: Final = 60.0
-# How often to retry a create whose name is taken by a container that is not visible yet.
+# The maximum number of retries when dockerd reports a name conflict but does not yet show a
+# container with that name.
 MAX_NAME_CONFLICTS: Final = 10
 
 
@@ -84,7 +85,7 @@ class ContainerStarter:
         """
         if spec.command.uris:
             await unless_killed(container, self._fetcher.run(spec, self._users.find, requester))
-        # Create volume directories after fetching, because a source may be a fetched file.
+        # Create volume directories after fetching, because a volume's source may be a fetched file.
         user = await asyncio.to_thread(self._make_sandbox, spec)
         if translate.is_confined(self._settings, user.uid):
             moved = await asyncio.to_thread(move_out_of_reach, self._work_dir, spec)
@@ -126,7 +127,8 @@ class ContainerStarter:
                 found = None
                 if error.conflict:
                     found = await retry_forever(lambda: self._engine.inspect(request.name))
-                    # dockerd reserves the name before an earlier attempt's container is visible.
+                    # An earlier create request may still be in progress: dockerd reserves the name
+                    # before the container can be inspected.
                     if found is None and (conflicts := conflicts + 1) <= MAX_NAME_CONFLICTS:
                         _raise_if_killed(container)
                         continue
@@ -197,7 +199,7 @@ class ContainerStarter:
 def _make_source(root: int, parts: tuple[str, ...], user: User) -> None:
     """Create the directory for a volume in the sandbox, unless the source is a fetched file."""
     try:
-        # Both calls refuse links, which dockerd would follow.
+        # Both `sandbox` functions reject symlinks, which dockerd could follow out of the sandbox.
         os.close(sandbox.open_file(root, list(parts)))
     except OSError:
         os.close(sandbox.make_directory(root, parts, user.uid, user.gid))

@@ -1,7 +1,7 @@
-"""Writing to the stdin of Docker containers, through connections that are attached to them.
+"""Write to the stdin of Docker containers through dockerd's attach API.
 
-dockerd takes a lost connection for the end of the input. A marker file therefore tells a restarted
-agent which containers may have read only a part.
+dockerd closes a container's stdin when the connection is lost, such as when the agent exits. Marker
+files tell a restarted agent which containers may have received only part of their input.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class _Attachment:
 
 
 class Attachments:
-    """The attached connections, by container id."""
+    """The open connections to containers' stdin, by container id."""
 
     def __init__(self, engine: Engine, work_dir: str) -> None:
         self._engine = engine
@@ -57,7 +57,7 @@ class Attachments:
         return self._attached[container_id].terminal if container_id in self else None
 
     def was_cut(self, container_id: str) -> bool:
-        """Return whether an earlier run of the agent exited before the end of the input."""
+        """Return whether the container's stdin was cut short because the agent exited."""
         return (self._markers / container_id).exists()
 
     async def write(self, container_id: str, request: InputRequest) -> InputResponse:

@@ -122,7 +122,7 @@ def create_request(
 
 
 def is_confined(settings: DockerSettings, uid: int) -> bool:
-    """Return whether a user's containers must not act on the host as anyone else."""
+    """Return whether a user's containers must be limited to that user's privileges on the host."""
     return settings.isolate_users and settings.switch_user and uid != 0
 
 

@@ -15,13 +15,14 @@ from agent.core.tasks.images import MAX_VOLUMES, SANDBOX
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import normalize_path
 
-# Bounds the start-up time for a home that contains a whole Conda installation.
+# The maximum number of directories to chown in a home directory. This bounds the start-up time if
+# the home is large, such as with a Conda installation.
 _MAX_HOME_DIRECTORIES: Final = 128
 _KERNEL_MOUNTS: Final = ("/dev/", "/proc/", "/sys/")
 
 
 def read_accounts(files: ImageFiles) -> Accounts:
-    """Read the account files. Blocks; raises InvalidValue or OSError.
+    """Read the image's /etc/passwd and /etc/group. Blocks; raises InvalidValue or OSError.
 
     Call this for every image, because runc would hang on an account file that is a pipe.
     """
@@ -29,7 +30,7 @@ def read_accounts(files: ImageFiles) -> Accounts:
 
 
 def add_account(files: ImageFiles, accounts: Accounts, user: Identity, wanted_home: str) -> str:
-    """List a non-root user in the account files, and return the user's writable home. Blocks."""
+    """Add a non-root user to /etc/passwd and /etc/group, and return a writable home. Blocks."""
     home = _make_home(files, accounts, user, wanted_home)
     if (passwd := accounts.passwd_with(user, home)) != accounts.passwd:
         files.write(PASSWD, os.fsencode(passwd))
@@ -67,7 +68,7 @@ def make_volumes(files: ImageFiles, user: Identity, paths: tuple[str, ...]) -> N
     if len(paths) > MAX_VOLUMES:
         raise InvalidValue("image VOLUME", len(paths), f"must have at most {MAX_VOLUMES} entries")
     for path in map(normalize_path, paths):
-        # An image may declare a file that it expects to be mounted.
+        # Ignore a VOLUME that names a file, over which the image expects a file to be mounted.
         with contextlib.suppress(NotADirectoryError):
             files.make_directory(path, user)
             if user.uid and not files.is_writable(path, user):

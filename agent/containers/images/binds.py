@@ -1,4 +1,4 @@
-"""Find the host files and directories that a container mounts, creating those that it owns."""
+"""Resolve the host paths that a container bind-mounts, and create the container's own volumes."""
 
 from __future__ import annotations
 
@@ -26,10 +26,12 @@ from mesos_py.v1 import types_pb2 as pb
 
 @dataclass(frozen=True)
 class Bind:
-    """The source of a bind mount, which `field` requested.
+    """The source of a bind mount, at the path `base`/`beneath`.
 
-    The agent or the operator controls `base`. A task may control `beneath`, so symbolic links are
-    not followed there.
+    Attributes:
+        field: The field that requested the mount, for error messages.
+        base: A path that the agent or the operator controls.
+        beneath: A relative path that a task may control, so symlinks in it are not followed.
     """
 
     field: str
@@ -53,9 +55,10 @@ class Binds:
     def prepare(
         self, spec: ContainerSpec, user: User, directories: Sequence[str] = ()
     ) -> dict[str, Bind]:
-        """Return the sandbox and the volumes by target. Blocks; raises MesosPyError or OSError.
+        """Return the bind mounts of the sandbox and the volumes, by path in the container.
 
-        Any of `directories` that lie in the sandbox are created.
+        Also creates each of `directories` that is inside the sandbox. Blocks; raises MesosPyError
+        or OSError.
         """
         found = {SANDBOX: Bind("sandbox", Path(self.work_dir, *spec.sandbox))}
         store = VolumeStore(self.work_dir)
@@ -123,7 +126,7 @@ class Binds:
 
 
 def _sandbox_path(source: SandboxPath, user: User, owned: dict[str, Bind]) -> Bind:
-    """Resolve a path as the task sees it: it may lead into a persistent volume."""
+    """Return the mount source for a sandbox path, which may be inside a persistent volume."""
     path = Path(SANDBOX, *source.parts)
     target = max(filter(path.is_relative_to, owned), key=len)
     parent, beneath = owned[target], "/".join(path.relative_to(target).parts)

@@ -1,4 +1,4 @@
-"""Build the bundle of a container from its image, its task and the agent's flags."""
+"""Build the runc bundle of a container from its image, its task and the agent's flags."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _CAP_SYS_RESOURCE: Final = 1 << 24
 
 
 class BundleBuilder:
-    """The settings that all of an agent's bundles share."""
+    """Builds runc bundles with the settings from the agent's flags."""
 
     def __init__(self, flags: Mapping[str, Any], work_dir: str, init: Path) -> None:
         """Read the flags and the seccomp profile. Raises MesosPyError."""
@@ -58,8 +58,9 @@ class BundleBuilder:
     ) -> Identity:
         """Mount the container's files and write config.json. Call through `in_new_namespace`.
 
-        Returns the container's user. A set-up step or sidecar runs as `main`, the user of its
-        task's main command, and mounts the secret files that were written for that command.
+        Returns the container's user. For a set-up step or sidecar, `main` is the user of the task's
+        main command. The step or sidecar runs as that user and reuses the main command's secret
+        files.
         """
         _check_rlimits(extra)
         confined = self._isolate_users and self._switch_user and user.uid != 0
@@ -73,7 +74,8 @@ class BundleBuilder:
         groups = [*identity.groups, *spec.device_edits.groups]
         if identity.uid not in (0, user.uid):
             groups.append(hand_over(Path(self._work_dir, *spec.sandbox), identity))
-            # The image's own user also owns the volumes and secret files.
+            # The container runs as a user from the image, so that user must own the volumes and
+            # secret files.
             user = User(identity.uid, identity.gid, None)
         identity, home = identity._replace(groups=tuple(groups)), "/"
         if identity.uid:
@@ -97,7 +99,7 @@ class BundleBuilder:
         return chosen
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
-        """Return the files that the agent provides, by target."""
+        """Return the bind mounts of the files that the agent provides, by path in the container."""
         found = {oci.INIT: self._init}
         if ENDPOINT in spec.environment:
             bundle.socket_dir.mkdir(0o711)
@@ -116,7 +118,10 @@ def identity_of(user: User) -> Identity:
 def _write_network_files(
     files: ImageFiles, spec: ContainerSpec, extra: Preparation
 ) -> dict[str, Bind]:
-    """Write the files for name resolution, and return any that must be mounted instead."""
+    """Write name resolution files, such as /etc/hosts, into the container.
+
+    Returns bind mounts for the files that must be mounted rather than written.
+    """
     hostname = spec.container.hostname if spec.container is not None else ""
     hosts = _HOSTS.read_bytes() if _HOSTS.exists() else b"127.0.0.1 localhost\n"
     hosts = hosts.removesuffix(b"\n") + b"\n"
@@ -130,7 +135,7 @@ def _write_network_files(
 
 
 def _check_rlimits(extra: Preparation) -> None:
-    """Refuse a limit that runc cannot set, because runc's error has only the limit's number."""
+    """Reject an rlimit that runc cannot set, because runc's own error does not name the rlimit."""
     for number, _, hard in extra.rlimits:
         ceiling = resource.getrlimit(number)[1] % 2**64
         if hard % 2**64 > ceiling and not _can_raise_rlimits():
@@ -140,7 +145,7 @@ def _check_rlimits(extra: Preparation) -> None:
 
 
 def _can_raise_rlimits() -> bool:
-    # In a user namespace, the capability has no effect on limits.
+    # Inside a user namespace, CAP_SYS_RESOURCE does not allow raising hard limits.
     uid_map = Path("/proc/self/uid_map")
     if uid_map.exists() and uid_map.read_text().split() != ["0", "0", str(2**32 - 1)]:
         return False

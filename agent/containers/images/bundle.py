@@ -25,7 +25,7 @@ _DIGEST_KEY: Final = "mesos_py.image_digest"
 _SOURCE_KEY: Final = "mesos_py.source_digest"
 _STOP_SIGNAL_KEY: Final = "org.opencontainers.image.stopSignal"
 _DELETE_TIMEOUT_S: Final = 30.0
-# Far longer than runc takes to read the description of a process.
+# The age at which a process file for `runc exec` is deleted. runc has long since read it by then.
 _EXEC_FILE_AGE_S: Final = 600.0
 _MAX_ERROR_CHARS: Final = 1000
 
@@ -36,9 +36,10 @@ class Bundle:
     def __init__(self, work_dir: str, container_id: str, runtime: str) -> None:
         self._work_dir = work_dir
         self.path = Path(work_dir, sandbox.BUNDLES, sandbox.check_part(container_id))
-        # runc derives a cgroup path from this name, which must not be that of the task's cgroup.
+        # runc derives a cgroup path from this name. The prefix keeps that path distinct from the
+        # task's cgroup.
         self._name = f"runc-{container_id}"
-        # With --rootless, runc accepts that it cannot create cgroups.
+        # With --rootless, runc ignores its failure to create cgroups.
         self._runc = [runtime, "--root", f"{self.path}/state", "--rootless=true"]
 
     @property
@@ -92,7 +93,7 @@ class Bundle:
             return ""
 
     def run_command(self) -> list[str]:
-        """Return the command that runs the container, relays its streams and exits as it does."""
+        """Return the `runc run` command, which relays the container's stdio and exit status."""
         logging = ["--log", f"{self.path}/log", "--log-format", "json"]
         files = ["--bundle", str(self.path), "--pid-file", str(self.pid_file)]
         return [*self._runc, *logging, "run", *files, self._name]
@@ -110,7 +111,10 @@ class Bundle:
         ]
 
     def exec_command(self, process_id: str, process: Json) -> list[str]:
-        """Return the command that runs another process. A file keeps its secrets out of `ps`."""
+        """Return the `runc exec` command that runs another process in the container.
+
+        The process's settings are passed in a file, so that `ps` does not show its secrets.
+        """
         for old in self.path.glob("exec-*"):
             with contextlib.suppress(FileNotFoundError):
                 if old.stat().st_mtime < time.time() - _EXEC_FILE_AGE_S:
@@ -135,7 +139,8 @@ class Bundle:
         """Delete the bundle. Errors are logged, and the agent's next start tries again."""
         try:
             if (self.path / "state" / self._name).exists():
-                # runc was killed, so it neither stopped a half-started process nor ran the hooks.
+                # Leftover state means that runc was killed. `runc delete` stops any half-started
+                # process and runs the remaining hooks.
                 command = [*self._runc, "delete", "--force", self._name]
                 subprocess.run(command, capture_output=True, timeout=_DELETE_TIMEOUT_S, check=True)
         except (OSError, subprocess.SubprocessError) as error:

@@ -17,7 +17,7 @@ _ROOT = Identity(0, 0)
 
 
 class ImageFiles:
-    """A mounted overlay that no process uses yet. Methods block, and raise OSError.
+    """The root overlay of a container that has not started. Methods block, and raise OSError.
 
     The kernel resolves every path as if the overlay were `/`, so no link can lead to the host.
     """
@@ -56,7 +56,8 @@ class ImageFiles:
             with self._open(target.parent) as parent:
                 file, mode, owner = parent / target.name, 0o644, (-1, -1)
                 with contextlib.suppress(FileNotFoundError):
-                    # Some images let their entry point edit /etc/passwd.
+                    # Keep the file's owner and write permissions, because some images let their
+                    # entry point edit /etc/passwd.
                     if stat.S_ISREG((old := file.lstat()).st_mode):
                         mode, owner = mode | old.st_mode & 0o666, (old.st_uid, old.st_gid)
                     file.unlink()
@@ -92,9 +93,9 @@ class ImageFiles:
         )
 
     def give_directories(self, path: str, user: Identity, limit: int) -> None:
-        """Give `user` a directory and its subdirectories, breadth first and `limit` in all.
+        """Make `user` the owner of up to `limit` directories, breadth first from `path`.
 
-        Files keep their owner, because the overlay would have to copy their data.
+        Files keep their owner, because a chown would make overlayfs copy their data.
         """
         paths = [path]
         for each in paths:

@@ -16,7 +16,7 @@ _GROUP: Final = "Images"
 
 
 def _parse_providers(given: str) -> tuple[str, ...]:
-    # Mesos ignores the case.
+    # Provider names are case-insensitive, as in Mesos.
     return flags.text_list.parse(given.lower())
 
 
@@ -36,7 +36,8 @@ def _check_registries(urls: tuple[str, ...]) -> None:
         parse_registry_url(url)
 
 
-# Releases up to 0.2.0 accepted any value for these two flags, so only an image store reads them.
+# The next two flags are validated only if the image store is enabled, because releases up to 0.2.0
+# accepted any value for them.
 
 
 def read_gc_config(given: str) -> GcConfig:

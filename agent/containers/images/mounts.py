@@ -33,8 +33,8 @@ _RSLAVE: Final = 0x84000
 async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
     """Run `work` in a new mount namespace, and return a file that keeps the namespace alive.
 
-    `work` gets a thread of its own, which cannot return to the agent's namespace. A hung file
-    server therefore delays no other launch.
+    `work` gets a thread of its own, because the thread cannot return to the agent's namespace. The
+    separate thread also keeps a hung file server from delaying other launches.
     """
     done: Future[io.FileIO] = Future()
 
@@ -59,8 +59,8 @@ async def in_new_namespace(work: Callable[[], None]) -> io.FileIO:
 def mount_binds(bundle: Path, binds: Mapping[str, Bind]) -> list[tuple[str, str]]:
     """Mount each source inside the bundle, and return (mount point, target) pairs for runc.
 
-    A task could redirect the source's path before runc uses it, but not the mount point. Call this
-    only through `in_new_namespace`.
+    A task could replace a source with a symlink before runc mounts it, but cannot change a mount
+    point in the bundle. Call this only through `in_new_namespace`.
     """
     found = []
     for number, (target, bind) in enumerate(binds.items()):

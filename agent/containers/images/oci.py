@@ -26,7 +26,8 @@ Json: TypeAlias = dict[str, Any]
 INIT: Final = "/dev/init"
 ROOTFS: Final = "rootfs"
 _MIN_SHM_MB: Final = 64
-# Ends background processes, for whose output `runc exec` would wait.
+# A shell prefix that kills background processes on exit. Otherwise, `runc exec` would wait for them
+# to close their output.
 _EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
 # Docker's defaults without MKNOD, so that a container has only the device nodes that it was given.
 CAPABILITIES: Final = [
@@ -61,7 +62,7 @@ class Host(NamedTuple):
 def main_process(
     spec: ContainerSpec, image: ImageConfig, user: Identity, extra: Preparation, *, confined: bool
 ) -> Json:
-    """Describe the container's first process. A `confined` one cannot use setuid programs."""
+    """Build the OCI spec of the container's first process. `confined` disables setuid programs."""
     info = spec.container or pb.ContainerInfo()
     overrides, terminal = overrides_of(info), info.HasField("tty_info")
     environment = {
@@ -97,7 +98,10 @@ def main_process(
 def _arguments(
     command: pb.CommandInfo, image: ImageConfig, entrypoint: list[str] | None, *, is_docker: bool
 ) -> list[str]:
-    """Combine the command with the image's, by the rules that Mesos has for the container type."""
+    """Combine the task's command with the image's ENTRYPOINT and CMD, by the rules of Mesos.
+
+    The rules differ between the DOCKER and MESOS container types.
+    """
     if command.shell or not command.HasField("shell"):
         return [*(entrypoint or [SHELL]), "-c", TERM_TRAP + command.value]
     if command.value and not is_docker:
@@ -110,10 +114,10 @@ def _arguments(
 
 
 def exec_process(main: Json, command: NestedSpec, user: Identity | None, directory: str) -> Json:
-    """Describe another process in the container, which inherits what is not given from `main`."""
+    """Build the OCI process spec for `runc exec`, with defaults from the `main` process."""
     inherited = dict(each.split("=", 1) for each in main["env"])
     if user is not None and user.uid != main["user"]["uid"]:
-        # runc then takes HOME from /etc/passwd.
+        # Without HOME, runc looks up the new user's home in /etc/passwd.
         inherited.pop("HOME", None)
         inherited |= {"USER": user.name, "LOGNAME": user.name}
     arguments = [command.executable, *command.argv[1:]]
@@ -146,7 +150,8 @@ def configuration(
 ) -> Json:
     """Build config.json. `binds` are (source, target), and keep their sources' mount flags.
 
-    The network namespace and the cgroups are missing, because the container inherits runc's.
+    The network namespace and the cgroups are not configured, because the container inherits them
+    from the runc process.
     """
     shm_mb = max(_MIN_SHM_MB, int(spec.resources().scalar("mem")))
     mounts = [
@@ -158,7 +163,7 @@ def configuration(
         _mount("sysfs", "/sys", "nosuid,noexec,nodev,ro"),
         _mount("cgroup", "/sys/fs/cgroup", "nosuid,noexec,nodev,ro"),
     ]
-    # A parent that is mounted later would hide its children.
+    # Mount parent directories first, because a later mount would hide the mounts below it.
     for source, target in sorted(binds, key=lambda each: each[1].count("/")):
         mounts.append(_mount("bind", target, "rbind") | {"source": source})
     namespaces = ["mount", "pid", "ipc", "uts", *(["cgroup"] if host.cgroup_v2 else [])]
@@ -173,7 +178,8 @@ def configuration(
             "maskedPaths": [*_MASKED, *host.masked_paths],
             **({"seccomp": host.seccomp} if host.seccomp else {}),
             "readonlyPaths": _READ_ONLY,
-            # Otherwise a later mount on the host would appear, writable, in a read-only volume.
+            # Without private propagation, a later mount on the host would appear inside a read-only
+            # volume and be writable.
             "rootfsPropagation": "rprivate",
         },
     }

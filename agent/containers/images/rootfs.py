@@ -18,7 +18,7 @@ log = logs.get("agent.images")
 
 def mount_root(bundle: Path, image: Image) -> None:
     """Mount a writable overlay of `image`. Call this only through `in_new_namespace`."""
-    # The thread has its own working directory.
+    # This thread has its own working directory, so chdir does not affect the rest of the agent.
     os.chdir(bundle)
     try:
         mount_layers(image.layers, UPPER, ROOTFS)

@@ -60,7 +60,8 @@ _MOUNT_GRACE_S: Final = 10.0
 
 @dataclass
 class _Container:
-    # By the name of a step or sidecar. MAIN is missing if the main command has no image.
+    # The runc bundles, keyed by MAIN or by the name of a set-up step or sidecar. MAIN is absent if
+    # the main command has no image.
     bundles: dict[str, Bundle] = field(default_factory=dict)
     preparing: asyncio.Task[Prepared] | None = None
     pulled: bool = False
@@ -81,7 +82,7 @@ class _Container:
 
 
 class ImageRuntime:
-    """The launcher's containers with an image. Use it on the event loop unless a method blocks."""
+    """Manages the containers that run on runc. Call non-blocking methods on the event loop."""
 
     def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
         """Create the runtime. Raise MesosPyError if this host cannot run images."""
@@ -146,7 +147,7 @@ class ImageRuntime:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def close(self, *, keep: bool) -> None:
-        """Stop the store. Unless `keep` is set, the containers must have exited."""
+        """Close the image store. Unless `keep` is set, all containers must have exited."""
         for container_id, container in list(self._containers.items()):
             container.on_started = None
             if not keep:
@@ -163,7 +164,10 @@ class ImageRuntime:
         isolate: Callable[[ContainerSpec], Awaitable[Prepared]],
         requester: Requester = NOBODY,
     ) -> asyncio.Task[Prepared]:
-        """Pull the images, call `isolate` and build the bundles. `stop` cancels the task."""
+        """Start an asyncio task that pulls images, calls `isolate` and builds the runc bundles.
+
+        `stop` cancels the returned task.
+        """
         specs = _specs_in_images(spec)
         for name in specs:
             self._add_bundle(spec.container_id, name)
@@ -192,7 +196,11 @@ class ImageRuntime:
     async def _acquire(
         self, container: _Container, specs: Mapping[str, ContainerSpec], requester: Requester
     ) -> dict[str, Image]:
-        """Return the image of each bundle. Bundles that name the same image get one version."""
+        """Return the image of each bundle.
+
+        Each image name is resolved once, so bundles with the same name for their image run the same
+        version.
+        """
         by_reference: dict[str, Image] = {}
         images = {}
         for name, spec in specs.items():
@@ -204,14 +212,14 @@ class ImageRuntime:
         return images
 
     def run_request(self, request: StartRequest, name: str = MAIN) -> StartRequest:
-        """Turn the request for a prepared container's process into one that starts runc."""
+        """Convert a prepared container's start request into a request that starts runc."""
         container = self._containers[request["id"]]
         bundle = container.bundles[name]
         command = bundle.run_command() if name == MAIN else bundle.rerun_command()
         request = self._runc_request(request, command)
         namespace = f"/proc/{os.getpid()}/fd/{container.namespaces[name].fileno()}"
         request["namespaces"] = [*request["namespaces"], namespace]
-        # runc gives the container pipes in any case.
+        # The warden need not create output pipes, because runc always gives the container pipes.
         request.pop("piped", None)
         return request
 
@@ -223,7 +231,7 @@ class ImageRuntime:
         user: User | None = None,
         beneath: Sequence[str] = (),
     ) -> StartRequest:
-        """Turn `request` into one that runs `command` inside the container. Blocks.
+        """Return a copy of `request` that runs `command` inside the container. Blocks.
 
         `user` replaces the container's user. `beneath` is the path of a nested sandbox.
         """
@@ -275,7 +283,10 @@ class ImageRuntime:
         loop.call_later(_MIN_POLL_S, poll)
 
     def release_mounts(self, container_id: str) -> None:
-        """Close the mount namespaces that a container's supervisor now holds."""
+        """Close the agent's handles to a container's mount namespaces.
+
+        Call this once the container's supervisor keeps the namespaces alive.
+        """
         self._containers[container_id].close_namespaces()
 
     def _report_start(self, container: _Container) -> bool:
@@ -298,7 +309,7 @@ class ImageRuntime:
         return not self._containers[container_id].bundle.has_started()
 
     def start_failure(self, container_id: str) -> str:
-        """Return why runc exited without starting the container, or "" if it did start it."""
+        """Return why runc exited without starting the container, or "" if the container started."""
         container = self._containers[container_id]
         if self._report_start(container):
             return ""
@@ -309,7 +320,8 @@ class ImageRuntime:
         """Cancel the container's preparation, if that is still in progress."""
         container = self._containers[container_id]
         if container.preparing is not None and not container.preparing.done():
-            # Threads cannot be cancelled, so let them finish creating files unless they hang.
+            # After the pull, preparation runs in threads, which cannot be cancelled. Give the
+            # threads time to finish creating files, and cancel only if they hang.
             if container.pulled:
                 asyncio.get_running_loop().call_later(_MOUNT_GRACE_S, container.preparing.cancel)
             else:
@@ -325,7 +337,10 @@ class ImageRuntime:
 
 
 def _specs_in_images(spec: ContainerSpec) -> dict[str, ContainerSpec]:
-    """Return the specs of the programs that run in images, by name, the main command first."""
+    """Return the specs of a task's programs that run in images, by name.
+
+    The main command comes first, followed by set-up steps and sidecars.
+    """
     specs = {MAIN: spec} | {e.name: sidecars.spec_of(spec, e) for e in sidecars.processes_in(spec)}
     if len(specs) == 1:
         return specs

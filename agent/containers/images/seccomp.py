@@ -1,6 +1,6 @@
 """Load a seccomp profile in the format of Docker and Podman, and convert it for runc.
 
-The default is the distribution's allow-list, changed where it differs from Docker's.
+The default profile is the Linux distribution's allow-list, adjusted to match Docker's profile.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ _DENIED: Final = (
     *("reboot", "syslog", "sethostname", "setdomainname"),
 )
 _ALLOWED: Final = (
-    # NUMA placement, transfers between MPI ranks, CUDA IPC, debuggers and profilers.
+    # System calls for NUMA placement, transfers between MPI ranks, CUDA IPC, debuggers and
+    # profilers.
     *("get_mempolicy", "set_mempolicy", "set_mempolicy_home_node", "mbind", "move_pages"),
     *("process_vm_readv", "process_vm_writev", "pidfd_getfd", "ptrace"),
     # Docker allows these calls, which the distribution's profile denies.
@@ -62,7 +63,7 @@ def load(given: str) -> Json | None:
     except InvalidValue as error:
         raise InvalidValue(_FLAG, str(path), error.message) from None
     # The kernel may enable a slow Spectre mitigation for processes under seccomp. runc 1.2 and
-    # later opt out of it, but earlier versions reject the option.
+    # later opt out of the mitigation, but older runc versions cannot.
     with contextlib.suppress(OSError):
         if "seccomp" in _STORE_BYPASS.read_text():
             log.warning(
@@ -73,19 +74,21 @@ def load(given: str) -> Json | None:
 
 
 def align_with_docker(profile: Json, machine: str) -> Json:
-    """Return the distribution's converted profile with the agent's own rules."""
+    """Return the Linux distribution's profile, with rules overridden to follow Docker's."""
     flags = 1 if machine == "s390x" else 0
     own = [
         _rule(_ALLOWED),
         _rule(_DENIED, errno.EPERM),
-        # A filter cannot read the flags of clone3. C libraries fall back to clone on ENOSYS.
+        # seccomp cannot inspect the flags of clone3. Returning ENOSYS makes C libraries fall back
+        # to clone, whose flags are checked below.
         _rule(("clone3",), errno.ENOSYS),
         _rule(("clone",)) | _where(flags, "MASKED_EQ", sum(_NAMESPACE_FLAGS)),
         _rule(("socket",)) | _where(0, "LT", _AF_ALG),
     ]
     for flag in _NAMESPACE_FLAGS:
         own.append(_rule(("clone",), errno.EPERM) | _where(flags, "MASKED_EQ", flag, flag))
-    # "Greater than" would also match a denied family with high bits, which the kernel ignores.
+    # List each address family. A "greater than" rule could be bypassed by setting the high bits of
+    # a denied family, because the kernel ignores those bits.
     for family in range(_AF_ALG, _AF_MAX):
         error = errno.EPERM if family in (_AF_ALG, _AF_VSOCK) else 0
         own.append(_rule(("socket",), error) | _where(0, "EQ", family))
@@ -95,7 +98,7 @@ def align_with_docker(profile: Json, machine: str) -> Json:
         for rule in profile["syscalls"]
         if (names := [name for name in rule["names"] if name not in replaced])
     ]
-    # runc compiles the filter for each ABI at every start, and x32 is all but unused.
+    # Drop the rarely used x32 ABI, because runc compiles the filter for each ABI at every start.
     architectures = [each for each in profile["architectures"] if each != "SCMP_ARCH_X32"]
     return profile | {"architectures": architectures, "syscalls": kept + own}
 
@@ -147,7 +150,7 @@ def _convert_rule(rule: Json) -> Json:
 
 def _action(given: Json, key: str, errno_key: str) -> Json:
     found: Json = {key: _word(key, given.get(key), _ACTION)}
-    # Podman's profiles give the error by name as well.
+    # Podman's profiles may give an errno by name as well as by number.
     if (error := given.get(f"{errno_key}Ret", given.get(errno_key))) is not None:
         found[f"{errno_key}Ret"] = _number(errno_key, vars(errno).get(str(error), error), 4096)
     return found

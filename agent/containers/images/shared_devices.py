@@ -17,7 +17,7 @@ from mesos_py.errors import InvalidValue
 
 
 def nodes_of(target: str, bind: Bind, denied: Collection[DeviceNumber]) -> list[Node]:
-    """Return the nodes that replace a volume, or [] for an ordinary volume.
+    """Return the device nodes that replace a volume, or [] for an ordinary volume.
 
     `denied` are the devices that the agent assigns as resources and the container does not hold.
     Blocks; raises InvalidValue or OSError.

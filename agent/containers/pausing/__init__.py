@@ -1,1 +1,1 @@
-"""Freezing and thawing of containers, under leases that the warden holds."""
+"""Freezing and thawing of containers, with deadlines that the warden enforces."""

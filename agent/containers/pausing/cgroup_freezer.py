@@ -15,13 +15,13 @@ from agent.isolation.cgroups.teardown import CgroupKiller
 from mesos_py.errors import Unavailable
 from mesos_py.host.cgroup_mounts import choose_mounts, mounts_of, own_groups
 
-# By cgroup version: the hierarchy's key, the control file, and the value that thaws.
+# Maps the cgroup version to (controller name, freezer file, value to write in order to thaw).
 _CONTROLS: Final = {1: ("freezer", "freezer.state", "THAWED"), 2: ("", "cgroup.freeze", "0")}
 _RETRY_S: Final = 0.01
 
 
 class CgroupFreezer:
-    """The freezer of a container's cgroup, which includes all of its descendants."""
+    """Freezes and thaws a container's cgroup, including all nested cgroups."""
 
     def __init__(self, version: int, group: Group, timeout_s: float = FREEZE_TIMEOUT_S) -> None:
         self._version = version
@@ -48,10 +48,10 @@ class CgroupFreezer:
 
 
 def find_freezer(pid: int, name: str) -> CgroupFreezer | None:
-    """Return the freezer of the cgroup that holds a process and has `name` in its own name.
+    """Return a freezer for the cgroup that contains `pid` and whose name includes `name`.
 
     The cgroup is read from /proc, because the agent's flags may have changed since the launch.
-    Returns None if there is no such cgroup, or it has no freezer that this user may write. Blocks.
+    Returns None if there is no such cgroup, or if the agent cannot write its freezer file. Blocks.
     """
     try:
         groups = own_groups(Path(f"/proc/{pid}/cgroup").read_text())

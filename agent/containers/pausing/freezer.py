@@ -1,19 +1,23 @@
-"""The interface that the ways of freezing a container share."""
+"""The common interface of the cgroup, Docker and signal freezers."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-# A process in an uninterruptible sleep, as on a hung NFS mount, cannot be frozen.
+# Freezing needs a timeout, because a process in uninterruptible sleep, such as on a hung NFS mount,
+# cannot be frozen.
 FREEZE_TIMEOUT_S: Final = 10.0
 
 
 class Freezer(Protocol):
-    """Freezes and thaws one container. Both are idempotent, and calls never overlap."""
+    """Freezes and thaws one container. Both operations are idempotent, and calls never overlap."""
 
     async def lease(self) -> list[Any]:
-        """Return how the warden thaws the container (see warden.leases). Raises MesosPyError."""
+        """Return the instructions with which the warden can thaw the container.
+
+        See `warden.leases` for their format. Raises MesosPyError.
+        """
         ...
 
     async def freeze(self, is_wanted: Callable[[], bool]) -> None:
@@ -24,5 +28,5 @@ class Freezer(Protocol):
         ...
 
     async def thaw(self) -> None:
-        """Let all processes run. Raises MesosPyError or OSError, and is then called again."""
+        """Resume all processes. Raises MesosPyError or OSError, after which the caller retries."""
         ...

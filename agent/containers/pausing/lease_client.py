@@ -1,4 +1,7 @@
-"""The agent's side of the leases that its warden holds (see warden.leases)."""
+"""The agent's client for pause leases, which tell the warden when to thaw a container.
+
+See `warden.leases` for the other side.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from mesos_py.errors import Unavailable
 
 
 class LeaseClient:
-    """Takes and releases leases, and hands them to the next warden if this one dies."""
+    """Registers pause leases with the warden, and resends them if the warden is replaced."""
 
     def __init__(self, send: Callable[[list[Any]], None], flush: Callable[[], None]) -> None:
         self._send = send
@@ -23,7 +26,10 @@ class LeaseClient:
         self._unconfirmed: dict[int, asyncio.Event] = {}
 
     async def hold(self, container_id: str, until_s: float, how: list[Any]) -> None:
-        """Take or replace a lease, and wait until the warden has it. Raises Unavailable."""
+        """Ask the warden to thaw a container at `until_s`, and wait for its confirmation.
+
+        This replaces the container's previous lease. Raises Unavailable.
+        """
         number = next(self._numbers)
         message = self._held[container_id] = ["lease", container_id, [number, until_s, how]]
         confirmed = self._unconfirmed[number] = asyncio.Event()
@@ -38,7 +44,7 @@ class LeaseClient:
             del self._unconfirmed[number]
 
     def release(self, container_id: str) -> None:
-        """Release a container's lease, which an earlier run of the agent may have taken."""
+        """Cancel the warden's scheduled thaw, even if a previous agent process requested it."""
         self._held.pop(container_id, None)
         self._send(["release", container_id])
         self._flush()

@@ -33,13 +33,13 @@ THAW_RETRY_S: Final = 1.0
 # The effect number for a thaw that the core did not request. The core ignores the result of such a
 # thaw.
 _UNASKED: Final = -1
-# How many signals are kept for a paused container.
+# The maximum number of signals to queue until a paused container is thawed.
 _MAX_OWED: Final = 64
 
 
 class PauseEvents(Protocol):
     def pause_applied(self, container_id: str, number: int, error: str) -> None:
-        """Handle the result of an effect. Only a pause can have an `error`."""
+        """Handle the result of a pause or resume. `error` is set only for a failed pause."""
         ...
 
 
@@ -47,11 +47,11 @@ class PauseEvents(Protocol):
 class _Container:
     """A container that is frozen, or is being frozen or thawed."""
 
-    # The latest effect, which supersedes the one in progress.
+    # The latest pause or resume request, which supersedes any request in progress.
     order: PauseContainer | ResumeContainer
     freezer: Freezer | None = None
     worker: asyncio.Task[None] | None = None
-    # The signals that wait for the thaw.
+    # The signals to deliver once the container is thawed.
     owed: list[KillContainer | SignalContainer] = field(default_factory=list)
 
 
@@ -80,13 +80,14 @@ class Pauser:
         )
 
     def start(self) -> None:
-        """Begin to apply effects, now that the containerizers have recovered their containers."""
+        """Start applying pauses and resumes. Call this once the containers are recovered."""
         self._started.set()
 
     async def close(self) -> None:
         """Cancel the freezes and thaws in progress.
 
-        The warden thaws a frozen container when the lease ends, or in order to kill the container.
+        A container that stays frozen is thawed by the warden, when its pause expires or when it
+        must be killed.
         """
         self._started.clear()
         workers = [each.worker for each in self._containers.values() if each.worker is not None]
@@ -103,7 +104,8 @@ class Pauser:
     def kill(self, effect: KillContainer | SignalContainer) -> None:
         """Signal a container. Every signal but SIGKILL waits until the container is thawed.
 
-        A signal to a paused Docker container can thaw its cgroup without dockerd noticing.
+        Signals are delayed because signaling a paused Docker container can thaw its cgroup without
+        dockerd noticing.
         """
         container = self._containers.get(effect.container_id)
         is_forced = isinstance(effect, KillContainer) and effect.signal is Signal.KILL
@@ -113,13 +115,13 @@ class Pauser:
             container.owed = [] if is_forced else [*container.owed[-_MAX_OWED:], effect]
 
     def forget(self, container_id: str) -> None:
-        """Release an exited container's lease, and thaw any process that has outlived it."""
+        """Thaw any processes that an exited container left behind, and release its pause lease."""
         if (container := self._containers.get(container_id)) is not None:
             container.owed.clear()
             self.apply(ResumeContainer(container_id, _UNASKED))
 
     async def _work(self, container: _Container) -> None:
-        """Apply the latest effect, and start over if another one arrives meanwhile."""
+        """Apply the latest pause or resume request, and repeat if a newer request has arrived."""
         await self._started.wait()
         while True:
             order = container.order
@@ -138,7 +140,7 @@ class Pauser:
         self._events.pause_applied(container_id, order.number, error)
 
     async def _try(self, container: _Container, order: PauseContainer | ResumeContainer) -> str:
-        """Apply an effect. Return the reason for a failure, or ""."""
+        """Freeze or thaw a container as `order` says. Return an error message, or "" on success."""
         pausing = isinstance(order, PauseContainer)
         try:
             container.freezer = container.freezer or await self._find(order.container_id)

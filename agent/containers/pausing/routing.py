@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 class Freezers:
-    """Finds freezers. A runc container is in its task's cgroup, so it needs no special one."""
+    """Selects the `Freezer` for each container.
+
+    A runc container runs in its task's cgroup, so it is frozen like a host process.
+    """
 
     def __init__(self, state: AgentState, docker: DockerLauncher | None) -> None:
         self._state = state

@@ -23,10 +23,11 @@ from agent.os_level import stopping
 from agent.os_level.stopping import Process
 from mesos_py.errors import Refused, Unavailable
 
-# One search can miss a process that is in the middle of an exec, or whose parent has just exited.
+# How many scans of /proc must find no new process. A single scan can miss a process that is in the
+# middle of an exec, or whose parent has just exited.
 _CLEAN_SEARCHES: Final = 2
-# On a busy machine, one search can outlast the timeout. A container counts as forking without end
-# only if this many searches have found new processes.
+# Give up on a container that keeps forking only after this many scans have found new processes. The
+# timeout alone is not enough, because one scan can outlast it on a busy machine.
 _MIN_FORKING_SEARCHES: Final = 5
 _FIRST_POLL_S: Final = 0.001
 _MAX_POLL_S: Final = 0.1
@@ -39,7 +40,7 @@ class _Search:
 
 
 class ProcessTables:
-    """Searches /proc in a thread. Containers that are paused together share each reading."""
+    """Scans /proc in a thread. Containers that are paused at the same time share each scan."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
@@ -48,7 +49,7 @@ class ProcessTables:
     async def search(
         self, container_id: str, main: int, ticks: int, known: dict[int, int]
     ) -> list[list[Process]]:
-        """Return `ProcessTable.generations` for a reading that began after this call."""
+        """Return a container's processes, grouped by generation, from a new scan of /proc."""
         search = _Search(lambda table: table.generations(container_id, main, ticks, known))
         self._waiting.append(search)
         async with self._lock:
@@ -66,7 +67,7 @@ def _run_searches(batch: list[_Search]) -> None:
 
 
 class SignalFreezer:
-    """The freezer of a container whose main process has this `pid` and start time."""
+    """Freezes a container with SIGSTOP. `pid` and start time `ticks` identify its main process."""
 
     def __init__(
         self,
@@ -103,12 +104,12 @@ class SignalFreezer:
                 raise Unavailable(f"it still started processes after {self._timeout_s:g} s")
 
     async def _stop(self, processes: list[Process], is_wanted: Callable[[], bool]) -> None:
-        """Stop some processes and wait for them. The timeout counts from the first signal."""
+        """Send SIGSTOP and wait until the processes stop, timing from the first signal."""
         self._known.update((each.pid, each.ticks) for each in processes)
         poll_s, until_s = _FIRST_POLL_S, math.inf
         while is_wanted():
-            # Read the clock first, because only a check that began after the timeout proves that a
-            # process is late.
+            # Read the clock before checking the processes. Otherwise, a slow check could cause a
+            # timeout for a process that stopped in time.
             is_late = time.monotonic() >= until_s
             if not (processes := await asyncio.to_thread(_signal_running, processes)):
                 return

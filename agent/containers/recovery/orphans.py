@@ -78,7 +78,10 @@ class Orphans:
         self._detached.signal(container_id, number)
 
     def spare(self, container_id: str) -> None:
-        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        """Start a container's grace period without sending a signal.
+
+        Its other processes may then outlive the main process until SIGKILL is requested.
+        """
         self._orphans.spare(container_id)
         self._detached.spare(container_id)
 

@@ -94,7 +94,10 @@ class PidfdWatcher:
                 syscalls.pidfd_send_signal(pidfd, number)
 
     def spare(self, container_id: str) -> None:
-        """Let a container's processes outlive the main one until SIGKILL, without a signal."""
+        """Start a container's grace period without sending a signal.
+
+        Its other processes may then outlive the main process until SIGKILL is requested.
+        """
         if (group := self._groups.get(container_id)) is not None:
             group.in_grace = True
 

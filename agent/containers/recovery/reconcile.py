@@ -25,8 +25,8 @@ log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
 EXIT_UNOBSERVED: Final = "the warden exited before the container did"
-# The errors of starts that failed because the agent exited. The namespace error is included because
-# the agent holds an image's mount namespace until the start.
+# Errors which show that a launch failed because the agent exited. The namespace error counts,
+# because only the agent keeps an image's mount namespace alive until the container starts.
 _INTERRUPTED: Final = (AGENT_EXITED, "cannot enter the namespace /proc/")
 
 

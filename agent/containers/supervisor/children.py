@@ -31,7 +31,7 @@ class Child:
         self.target = Target(self.name, pid, processes.start_ticks(pid), bool(program["pid_file"]))
         self.started_s = time.monotonic()
         self.status, self.has_ended = _NOT_STARTED, bool(error)
-        # The signal of a stop in progress, or 0.
+        # The signal with which the program is being stopped, or 0 if no stop was requested.
         self.stop_signal = 0
         self.kill_s = math.inf
 
@@ -50,10 +50,11 @@ class Child:
 
 
 class Children:
-    """The running programs. Call `advance` after SIGCHLD and when `due_s` has come."""
+    """A supervisor's running programs. Call `advance` after SIGCHLD and at the time `due_s()`."""
 
     def __init__(self, work_dir: str) -> None:
-        # The programs stay in the supervisor's session, where the warden finds them after SIGKILL.
+        # Keep the programs in the supervisor's POSIX session, so that the warden can find them if
+        # the supervisor is killed.
         self._spawner = Spawner(work_dir, sessions=False)
         self._processes = processes.Processes(marker=_MARKER)
         self._stops = OrderedStops()
@@ -73,7 +74,7 @@ class Children:
         return child
 
     def stop(self, child: Child, grace_s: float, number: int = 0) -> None:
-        """Begin an ordered stop, by default with the program's own signal. Idempotent."""
+        """Stop a program gracefully with signal `number`, or its own stop signal. Idempotent."""
         if not (child.has_ended or child.stop_signal):
             child.stop_signal = number or child.program["stop_signal"]
             child.kill_s = time.monotonic() + grace_s
@@ -81,7 +82,7 @@ class Children:
             self._stops.begin(child.target, child.stop_signal)
 
     def due_s(self) -> float:
-        """Return the monotonic time at which `advance` has work even without an exit."""
+        """Return the monotonic time at which to call `advance` if no child exits before then."""
         times = [each.kill_s for each in self._running.values()]
         if (wait_s := self._stops.wait_s()) is not None:
             times.append(time.monotonic() + wait_s)
@@ -113,7 +114,7 @@ class Children:
         self._stops.end(child.name)
 
     def _stop_next_daemon(self, child: Child) -> None:
-        """Stop a process that the ordered stop missed, because it had left the process group."""
+        """Signal one process that `stop` missed because the process left its process group."""
         for pid in processes.children():
             if processes.container_of(pid, _MARKER) == child.name:
                 target = Target(child.name, pid, processes.start_ticks(pid))

@@ -1,4 +1,4 @@
-"""The agent's side of its containers' supervisors."""
+"""The agent's client for supervisors, the processes that run set-up steps and sidecars."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ _ARGUMENTS: Final = ("-P", "-S", "-X", "utf8", "-m", "agent.containers.superviso
 
 
 class Supervisors:
-    """The supervisors of one work directory. Use it on the event loop."""
+    """Communicates with the supervisor processes of an agent's tasks. Use it on the event loop."""
 
     def __init__(self, work_dir: str, on_report: Callable[[str], None]) -> None:
         """Call `on_report` with a container's id whenever its supervisor has a new report."""
         self._work_dir, self._on_report = work_dir, on_report
         self._root = Path(work_dir, sandbox.SUPERVISORS)
-        # The descriptor of each container's FIFO `changed`.
+        # By container id, the descriptor of the FIFO on which the supervisor announces new reports.
         self._watched: dict[str, int] = {}
 
     def __contains__(self, container_id: str) -> bool:
@@ -48,7 +48,11 @@ class Supervisors:
             self._watch(path.name)
 
     def create(self, main: StartRequest, plan: Plan) -> StartRequest:
-        """Store a plan, and return the request that replaces `main`. Raises OSError."""
+        """Write a supervisor's files, and return the request that starts the supervisor.
+
+        The warden gets the returned request instead of `main`, the main command's request. Raises
+        OSError.
+        """
         directory = self._root / sandbox.check_part(main["id"])
         self._root.mkdir(0o700, exist_ok=True)
         directory.mkdir(0o700)
@@ -58,7 +62,8 @@ class Supervisors:
         self._watch(main["id"])
         request, argv = main.copy(), [sys.executable, *_ARGUMENTS, self._work_dir, str(directory)]
         request.update({"exe": argv[0], "argv": argv, "user": None, "rlimits": []})
-        # The warden must not run checks with the supervisor's user and variables.
+        # Command checks must use the main command's user and environment, not the supervisor's, so
+        # save the main command's request for them.
         if request.pop("probed", False):
             (directory / protocol.PROBED).write_text(json.dumps(main))
         # The supervisor may be root, so it must get none of the task's variables.
@@ -91,7 +96,10 @@ class Supervisors:
         return report
 
     def program_pid(self, container_id: str) -> int:
-        """Return the pid of the step or main command, which has the task's rlimits, or 0."""
+        """Return the pid of the running set-up step or main command, or 0.
+
+        That process has the task's rlimits, unlike the supervisor.
+        """
         return self.report(container_id).get("pid", 0) if container_id in self else 0
 
     def probed_requests(self) -> Iterator[StartRequest]:

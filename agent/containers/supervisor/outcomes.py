@@ -9,7 +9,7 @@ from agent.os_level.signalling.targets import Target
 
 
 def progress_in(report: Report) -> Progress:
-    """Return how far the task has come."""
+    """Extract the state of a task's set-up, main command and sidecars from a supervisor report."""
     return Progress(
         report.get("wait_reason", ""),
         report.get("has_main_started", False),
@@ -19,7 +19,7 @@ def progress_in(report: Report) -> Progress:
 
 
 def targets_in(report: Report) -> dict[str, Target]:
-    """Return the latest run of the main command and of each sidecar, by name."""
+    """Return a `Target` for signaling the main command and each running sidecar, by name."""
     return {each[0]: Target(*each) for each in report.get("targets", ())}
 
 

@@ -1,4 +1,4 @@
-"""Build the plan that a container's supervisor carries out."""
+"""Build the `Plan` that tells a task's supervisor which programs to run."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ def build_plan(
     request_for: Callable[[ContainerSpec], StartRequest],
     images: ImageRuntime | None,
 ) -> Plan:
-    """Describe a prepared container's programs. `request_for` describes a host process."""
+    """Build the `Plan` for a prepared container's set-up steps, sidecars and main command.
+
+    `request_for` builds the request that would start a program as a host process.
+    """
 
     def program(own: ContainerSpec, process: pb.TaskProcess) -> Program:
         name, request, pid_file, stop = process.name, request_for(own), "", process.kill_signal

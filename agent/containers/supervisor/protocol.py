@@ -24,7 +24,8 @@ CONTROL: Final = "control"
 CHANGED: Final = "changed"
 STOP: Final = "stop"
 NOTIFY: Final = "notify"
-# Holds the name of a step or sidecar, or "main". It identifies processes that daemonize.
+# The environment variable with the name of the set-up step or sidecar, or "main". The supervisor
+# uses it to tell which program a daemonized process belongs to.
 NAME_VARIABLE: Final = "MESOS_PY_PROCESS"
 
 
@@ -34,7 +35,7 @@ class Program(TypedDict):
     name: str
     request: StartRequest
     stop_signal: int
-    # 0 for no limit.
+    # The program's time limit, or 0 for no limit.
     timeout_s: float
     # The file that runc creates once the container has started, or "" for a host process.
     pid_file: str
@@ -44,14 +45,15 @@ class Plan(TypedDict):
     setup: list[Program]
     sidecars: list[Program]
     main: Program
-    # The time until SIGKILL in stops that the supervisor begins itself.
+    # The grace period before SIGKILL when the supervisor stops a program without the agent's
+    # request.
     grace_s: float
     # The directories of the task's cgroups.
     cgroups: list[str]
 
 
 class Report(TypedDict, total=False):
-    """What has happened so far."""
+    """A task's progress and outcome, as its supervisor reports them to the agent."""
 
     format: int
     # The name and pid of the current step, or of the main command.
@@ -60,7 +62,8 @@ class Report(TypedDict, total=False):
     wait_reason: str
     has_main_started: bool
     sidecar_exits: str
-    # The `Target` of the main command and of each sidecar, for the signals of templates.
+    # The `Target` of the main command and of each sidecar, so that the agent can signal them when a
+    # template changes.
     targets: list[tuple[str, int, int, bool]]
     # The wait status of the task, known before the sidecars have stopped.
     status: int
@@ -68,5 +71,5 @@ class Report(TypedDict, total=False):
     failure: str
     # Whether the main command succeeded before any stop was requested.
     is_complete: bool
-    # Whether the agent exited before the supervisor had taken over the images' mounts.
+    # Whether the agent exited before the supervisor had opened the images' mount namespaces.
     was_interrupted: bool

@@ -33,7 +33,7 @@ _MAX_BACKOFF_S: Final = 60.0
 _RUNC_POLL_S: Final = 0.02
 _REPORT_RETRY_S: Final = 1.0
 _MAX_SLEEP_S: Final = 3600.0
-# The wait status of timeout(1).
+# The wait status for a timeout: exit code 124, as with timeout(1).
 _TIMED_OUT: Final = 124 << 8
 # The wait statuses that mean SIGKILL: directly, or as the exit code of a shell or runc.
 _KILLED: Final = (signal.SIGKILL, (128 + signal.SIGKILL) << 8)
@@ -66,7 +66,7 @@ class _Sidecar:
 
 
 class Supervisor:
-    """Carries out one plan."""
+    """Runs the set-up steps, sidecars and main command of one task."""
 
     def __init__(self, work_dir: str, directory: str, plan: Plan) -> None:
         self._directory, self._plan = directory, plan
@@ -74,7 +74,8 @@ class Supervisor:
         self._sidecars: list[_Sidecar] = []
         self._main: Child | None = None
         self._is_stopping = False
-        # The signal for the main command in a requested stop, or 0 to use the plan's signal.
+        # The signal that the agent chose for stopping the main command, or 0 for the command's
+        # configured stop signal.
         self._stop_signal = 0
         self._report: Report = {"format": protocol.FORMAT}
         self._saved: Report = {}
@@ -91,7 +92,8 @@ class Supervisor:
         if self._hold_mounts() and all(map(self._run_step, self._plan["setup"])):
             self._start_sidecars()
             self._run_main()
-        # In a requested stop, the agent sends SIGKILL when the task's grace period ends.
+        # If the agent requested the stop, no deadline is needed here: the agent sends SIGKILL when
+        # the task's grace period ends.
         grace_s = math.inf if self._is_stopping else self._plan["grace_s"]
         stopping, self._sidecars = [each.child for each in self._sidecars], []
         for child in stopping:
@@ -101,7 +103,7 @@ class Supervisor:
         return self._report["status"]
 
     def _hold_mounts(self) -> bool:
-        """Open the images' mount namespaces, which until now only the agent keeps alive."""
+        """Open the images' mount namespaces, so that they stay alive without the agent."""
         try:
             for each in (*self._plan["setup"], *self._plan["sidecars"], self._plan["main"]):
                 paths = each["request"]["namespaces"]
@@ -112,7 +114,7 @@ class Supervisor:
         return True
 
     def _run_step(self, program: Program) -> bool:
-        """Run a set-up step, and return whether the task goes on."""
+        """Run a set-up step, and return whether the task should continue."""
         if not self._may_start():
             return False
         child, limit_s = self._children.start(program), program["timeout_s"] or math.inf
@@ -154,7 +156,7 @@ class Supervisor:
             self._fail(child.status, f"Command {child.describe_end()}")
 
     def _may_start(self) -> bool:
-        """Return whether another program may start. If not, record the stop as the outcome."""
+        """Return whether another program may start. If a stop was requested, record a failure."""
         self._read_commands()
         if self._is_stopping:
             self._fail(signal.SIGTERM, "Stopped before the main command started")
@@ -170,7 +172,7 @@ class Supervisor:
             self._wait(lambda: child.has_ended, time.monotonic() + _RUNC_POLL_S)
 
     def _wait(self, is_done: Callable[[], bool], until_s: float = math.inf) -> None:
-        """Handle exits, commands and restarts until a condition holds or a time has come."""
+        """Handle exits, agent commands and sidecar restarts until `is_done()` or `until_s`."""
         while not is_done() and time.monotonic() < until_s:
             for sidecar in self._sidecars:
                 self._keep_running(sidecar)
@@ -241,7 +243,7 @@ def main() -> None:
     os.unlink(f"{directory}/{protocol.PLAN}")
     become_subreaper()
     for fd in range(3):
-        # Give the relay's pipes to the task's user, because only a pipe's owner can reopen it as
+        # Give the stdio pipes to the task's user, because only a pipe's owner can reopen it as
         # /dev/stdout.
         if stat.S_ISFIFO(os.fstat(fd).st_mode):
             os.fchown(fd, *plan["main"]["request"]["owner"])

@@ -15,7 +15,7 @@ _MAX_ID: Final = 2**31 - 1
 
 
 class Identity(NamedTuple):
-    """The user of a process. `name` is set if it is an account of the host."""
+    """The user of a process. `name` is set only for an account that exists on the host."""
 
     uid: int
     gid: int
@@ -30,7 +30,7 @@ class Identity(NamedTuple):
 
 @dataclass(frozen=True)
 class Accounts:
-    """The content of the two account files. A missing file is empty."""
+    """The text of /etc/passwd and /etc/group. A missing file is represented by ""."""
 
     passwd: str
     group: str
@@ -56,18 +56,19 @@ class Accounts:
         return self._entry(user)[5]
 
     def passwd_with(self, user: Identity, home: str) -> str:
-        """Return a passwd file in which the user's UID and name both lead to `home`."""
+        """Return /etc/passwd with an entry for `user` whose home directory is `home`."""
         old, name = self._entry(user), self.name_of(user)
         if (old[0], old[5]) == (name, home):
             return self.passwd
         password = old[1] if old[0] == name else "*"
         entry = f"{name}:{password}:{user.uid}:{user.gid}:{old[4]}:{home}:{old[6]}\n"
         lines = (self.passwd or "root:*:0:0::/root:/bin/sh\n").splitlines(keepends=True)
-        # Lookups return the first match, so another name for this UID can stay.
+        # Put the new entry first. Lookups return the first match, so other entries with the same
+        # UID can stay.
         return entry + "".join(each for each in lines if not each.startswith(f"{name}:"))
 
     def group_with(self, user: Identity, name_of: Callable[[int], str]) -> str:
-        """Return a group file that names all of the user's groups. `name_of` suggests names."""
+        """Return /etc/group with entries for all the user's GIDs. `name_of` suggests names."""
         entries = _entries(self.group)
         names, text = {each[0] for each in entries}, self.group
         for gid in sorted({user.gid, *user.groups} - {int(each[2]) for each in entries}):

@@ -1,4 +1,4 @@
-"""Open a sandbox to an image's own user, who is not the task's user on the host.
+"""Give sandbox access to an image's user, who differs from the task's user on the host.
 
 The sandbox keeps its owner, because access control depends on the owner. An ACL entry for the
 image's UID would also admit the host account with that UID, so the entry names a reserved group.
@@ -16,12 +16,12 @@ from typing import Final
 from agent.containers.users.accounts import Identity
 from agent.os_level import acls, sandbox
 
-# In a range from which neither useradd nor systemd allocates.
+# The group that is granted access to sandboxes. Neither useradd nor systemd allocates this GID.
 SANDBOX_GID: Final = 65531
 
 
 def hand_over(path: Path, user: Identity) -> int:
-    """Give `user` the fetched files, and return the group that can write to the sandbox. Blocks."""
+    """Chown a sandbox's files to `user`, and return a GID that can write to the sandbox. Blocks."""
     with sandbox.open_root(str(path)) as root:
         owner = os.fstat(root).st_uid
         pending: list[tuple[str, ...]] = [()]
@@ -39,7 +39,7 @@ def _chown(parent: int, name: str, owner: int, user: Identity) -> int:
     """Give one of `owner`'s files or directories to `user`, and return the file's mode."""
     with sandbox.closing(os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)) as fd:
         found = os.fstat(fd)
-        # A file of anyone else could be a hard link to a file outside the sandbox.
+        # Skip files with another owner, which could be hard links to files outside the sandbox.
         if found.st_uid == owner and not stat.S_ISLNK(found.st_mode):
             os.chown(f"/proc/self/fd/{fd}", user.uid, user.gid)
         return found.st_mode
@@ -50,7 +50,8 @@ def open_to_group(directory: int) -> int:
     try:
         acls.grant(directory, 0o7, gids=[SANDBOX_GID])
     except OSError as error:
-        # The file system has no ACLs, or the agent's user namespace lacks the group.
+        # Fall back to the directory's own group if the file system has no ACLs, or if SANDBOX_GID
+        # is not mapped in the agent's user namespace.
         if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
             raise
         os.fchmod(directory, 0o770)

@@ -191,7 +191,7 @@ class WardenClient(asyncio.Protocol):
             self._forgotten.clear()
 
     def kill(self) -> None:
-        """Kill the warden, which the listener then sees as lost."""
+        """Kill the warden. The listener is notified as if the warden had crashed."""
         log.error("warden is not responding", pid=self.pid)
         if self._transport is not None:
             self._transport.abort()

@@ -24,7 +24,7 @@ from agent.os_level import stopping
 # The delay between attempts to thaw, and how long to keep trying after the lease has ended.
 _RETRY_S: Final = 0.25
 _GIVE_UP_S: Final = 3600.0
-# Thawed, removed, or not running.
+# The HTTP statuses of `docker unpause` that need no retry: thawed, removed, or not running.
 _DOCKER_DONE: Final = (b"204", b"404", b"409")
 
 
@@ -46,7 +46,10 @@ class _Lease:
 
 
 class Leases:
-    """The leases by container id. Times are on the monotonic clock. Nothing here waits."""
+    """The deadlines at which the warden thaws paused containers, by container id.
+
+    Times are on the monotonic clock. No method blocks.
+    """
 
     def __init__(self) -> None:
         self._leases: dict[str, _Lease] = {}
@@ -64,18 +67,21 @@ class Leases:
             lease.close()
 
     def expire(self, *container_ids: str) -> None:
-        """End these leases now. Containers without one are ignored."""
+        """Make the given containers due for thawing now. Containers without a lease are ignored."""
         for lease in filter(None, map(self._leases.get, container_ids)):
             if lease.due_s is not None:
                 lease.due_s = 0.0
 
     def on_agent_lost(self) -> None:
-        """Repeat the thaws that the agent has not confirmed, in case a slow freeze undid them."""
+        """Thaw containers with expired leases again, because the agent has disconnected.
+
+        A slow freeze by the agent may have completed after the warden's first thaw.
+        """
         for lease in self._leases.values():
             lease.due_s = lease.due_s or 0.0
 
     def drop_thawed(self) -> None:
-        """Forget the ended leases, which a new agent might never release."""
+        """Drop the leases of thawed containers, which a restarted agent might never release."""
         self._leases = {name: self._leases[name] for name in self.pending()}
 
     def wait_s(self) -> float | None:
@@ -88,7 +94,7 @@ class Leases:
         if not self._leases:
             return
         now_s = time.monotonic()
-        # The processes are read at most once, and only if a lease needs them.
+        # Scan /proc at most once, and only if a container must be thawed with SIGCONT.
         table = functools.cache(stopping.ProcessTable)
         for container_id, lease in self._leases.items():
             if lease.due_s is None or lease.due_s > now_s:
@@ -126,7 +132,7 @@ def _write(file: str, value: str) -> None:
 
 
 def _unpause(lease: _Lease, address: str, path: str) -> bool:
-    """Send the request to dockerd, or read the reply to the one that was sent before."""
+    """Send an unpause request to dockerd, or poll for the reply. Return True once it succeeded."""
     if lease.request is None:
         lease.request = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         lease.request.connect(address)

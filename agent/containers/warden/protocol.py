@@ -50,11 +50,11 @@ NESTED_SINCE: Final = 2
 RELAY_SINCE: Final = 3
 # The first version that forwards stdin.
 STDIN_SINCE: Final = 4
-# The first version that holds leases on pauses.
+# The first version that thaws a paused container when its pause expires.
 LEASES_SINCE: Final = 5
-# The first version that stops a task's processes in order.
+# The first version with the "stop" message, which signals a program before its children.
 STOPS_SINCE: Final = 6
-# The reason for starts that were still queued when the agent disconnected.
+# The error for launches that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden
 # saves if it exits while no agent is connected.

@@ -3,9 +3,9 @@
 Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
 reports exits to the next agent. It also thaws paused tasks whose leases end, and signals the
-processes of stopping tasks in order. See docs/internals/decisions/0002-warden.md.
+processes of stopping tasks, parents first. See docs/internals/decisions/0002-warden.md.
 
-It is single-threaded and must stay small, so it may only depend on the standard library and
+The warden is single-threaded and must stay small, so it may only depend on the standard library and
 `mesos_py.base.syscalls`.
 """
 
@@ -93,8 +93,8 @@ class Warden:
         self._probes = Probes(self._spawner, self._selector)
         self._leases = Leases()
         self._stops = OrderedStops()
-        # Exit statuses that are held back until the ordered stop has ended the container's
-        # remaining processes, which only the stop tracks.
+        # The exit statuses of stopping containers whose main process has exited. Each status is
+        # reported once the remaining processes, which only `_stops` tracks, have exited too.
         self._outlived: dict[str, int | None] = {}
         self._done = False
 
@@ -138,7 +138,8 @@ class Warden:
             self._on_exit(container_id, self._outlived.pop(container_id))
 
     def _is_idle(self) -> bool:
-        # A Docker container can have a lease or a stop, but no process here.
+        # The warden may have to thaw or stop a Docker container, whose processes are not in
+        # `_processes`.
         return not (len(self._processes) or self._leases.pending() or len(self._stops))
 
     def _woken(self, woken: socket.socket) -> None:
@@ -193,7 +194,7 @@ class Warden:
     def _on_agent_lost(self) -> None:
         if self._on_agent_loss is OnAgentLoss.KILL:
             signal.alarm(_SHUTDOWN_TIMEOUT_S)
-            # The v1 freezer holds back even SIGKILL.
+            # Thaw all containers first, because the cgroup v1 freezer delays even SIGKILL.
             self._leases.on_agent_lost()
             self._leases.expire(*self._leases.pending())
             self._leases.thaw_due()
@@ -401,7 +402,8 @@ class Warden:
     def _reap(self) -> None:
         paused = [each for each in self._leases.pending() if each in self._processes]
         exited = self._processes.reap()
-        # If the OOM killer takes the main process, the others must be thawed in order to die.
+        # If a paused container's main process was OOM-killed, thaw the container so that its other
+        # processes can be killed.
         self._leases.expire(*(each for each in paused if not self._processes.leader_alive(each)))
         for container_id, status in exited:
             if self._stops.survivors(container_id):

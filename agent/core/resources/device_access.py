@@ -1,4 +1,4 @@
-"""The variables and edits through which a container reaches its devices."""
+"""The environment variables and CDI edits that give a container access to its devices."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def edits_for(pool: DevicePool, devices: Sequence[Device], container: pb.ContainerInfo) -> Edits:
-    """Return the edits that grant `devices` and deny all others."""
+    """Return the CDI container edits that grant access to `devices` and deny all other devices."""
     edits = merge([*(each.shared for each in devices), *(each.own for each in devices)])
     env = {**edits.env, **_gpu_variables(pool, devices, container)}
     if devices:
@@ -38,14 +38,16 @@ def _gpu_variables(
     is_image = has_image(container)
     confined = not container.docker.privileged if is_image else pool.enforced and has_cdi
     return {
-        # CUDA numbers only the GPUs that it can open, so a confined container's GPUs start at 0.
+        # CUDA numbers only the GPUs that it can open, so the indices start at 0 if the other GPUs
+        # are hidden from the container.
         "CUDA_VISIBLE_DEVICES": ",".join(map(str, range(len(gpus)))) if confined else on_host,
-        # NVIDIA's container runtime adds the devices named here, unless it reads "void".
+        # NVIDIA's container runtime injects the GPUs in this variable. "void" turns the injection
+        # off.
         "NVIDIA_VISIBLE_DEVICES": "void" if (is_image and has_cdi) or not gpus else on_host,
     }
 
 
 def _host_id(pool: DevicePool, device: Device) -> str:
-    """Return the UUID or index that selects a GPU among all of the host's."""
+    """Return the UUID or index that identifies a GPU on the host."""
     usable = [*filter(is_uuid, device.ids), *filter(str.isdigit, device.ids)]
     return usable[0] if usable else str(pool.known(device.resource).index(device))

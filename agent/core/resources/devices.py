@@ -1,8 +1,8 @@
 """Assignment of devices to containers.
 
-The master only counts devices, and frees them when a task ends. A container keeps its devices
-until its last process has exited. The agent covers the difference by delaying launches, and by
-telling the master which units to withhold.
+The master only counts devices, and frees them when a task ends. A container keeps its devices until
+its last process has exited. In between, the agent delays launches that need those devices, or tells
+the master not to offer them.
 """
 
 from __future__ import annotations
@@ -46,7 +46,10 @@ def are_requested(s: AgentState, tasks: Sequence[pb.TaskInfo]) -> bool:
 
 
 def require_valid(s: AgentState, tasks: Sequence[pb.TaskInfo], running: Executor | None) -> None:
-    """Raise InvalidValue for part of a device, or for more than a `running` executor has."""
+    """Raise InvalidValue if tasks ask for a fraction of a device.
+
+    Also raises if the tasks need more devices than their `running` executor has.
+    """
     for resource in s.devices.kinds:
         holders: list[pb.TaskInfo | pb.ExecutorInfo] = [*tasks, tasks[0].executor]
         for holder in holders:
@@ -59,7 +62,7 @@ def require_valid(s: AgentState, tasks: Sequence[pb.TaskInfo], running: Executor
 
 
 def launch(s: AgentState, executor: Executor, spec: ContainerSpec) -> None:
-    """Add a container, and start it now or, through `settle`, once its devices are free."""
+    """Add a container and start it. If its devices are busy, `settle` starts it later."""
     s.add_container(executor)
     if not s.devices.counts or _assign(s, executor, spec):
         s.effects.append(LaunchContainer(spec))
@@ -68,7 +71,7 @@ def launch(s: AgentState, executor: Executor, spec: ContainerSpec) -> None:
 
 
 def _assign(s: AgentState, executor: Executor, spec: ContainerSpec) -> bool:
-    """Give a container all of its devices, or none. Return whether it has them."""
+    """Assign all the devices that a container needs, or none. Return True on success."""
     pool = s.devices
     chosen: dict[str, list[Device]] = {}
     for resource in pool.counts:
@@ -95,7 +98,7 @@ def _hold(s: AgentState, executor: Executor, resource: str, names: Sequence[str]
 
 
 def adopt(s: AgentState) -> None:
-    """Set devices aside for containers that an agent started without assigning them.
+    """Reserve devices for running containers that have no recorded device assignment.
 
     The devices that these containers use are unknown, so the first free devices are taken as the
     best guess.
@@ -110,7 +113,7 @@ def adopt(s: AgentState) -> None:
 
 
 def settle(s: AgentState, now: Now) -> None:
-    """Reclaim unused devices, advance the waiting launches, and report any change."""
+    """Reclaim unused devices, retry launches that wait for devices, and update the master."""
     pool = s.devices
     for executor in pool.holders.values():
         for resource, names in executor.devices.items():
@@ -119,7 +122,8 @@ def settle(s: AgentState, now: Now) -> None:
             if resource not in pool.kinds:
                 _hold(s, executor, resource, names[:-surplus])
             elif not executor.tasks:
-                # Only an exit proves that the devices are closed.
+                # Shut down the idle executor, because only its exit guarantees that it has closed
+                # the devices.
                 executors.shut_down(s, executor, now)
     for container_id, spec in list(pool.waiting.items()):
         _advance(s, s.containers[container_id], spec, now)
@@ -147,7 +151,7 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:
-    """Return why a launch cannot start even after the exiting containers are gone, or ""."""
+    """Return why too few devices will be free even after stopping containers exit, or ""."""
     for resource in s.devices.kinds:
         slots = s.devices.slots(resource)
         soon = [each for each, holder in slots if holder is None or holder.terminating]
@@ -164,14 +168,14 @@ def on_timeout(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def report(s: AgentState) -> list[pb.AgentDevice]:
-    """Describe each unit of the device resources for the master."""
+    """Return the status of each device, for reporting to the master."""
     found = []
     for resource in s.devices.counts:
         kept = {
             container_id: _surplus(resource, each)
             for container_id, each in s.devices.holders.items()
-            # Do not withhold an idle default executor's devices. It exits promptly after its last
-            # task, so launches can wait for the devices.
+            # Let the master offer an idle default executor's devices. That executor exits promptly
+            # after its last task, so launches can wait for the devices.
             if each.custom and (each.tasks or each.forced or not each.default)
         }
         for device, holder in s.devices.slots(resource):

@@ -101,7 +101,7 @@ def _is_named(volume: pb.Volume) -> bool:
 
 
 def local_volume(where: str, volume: pb.Volume) -> NamedVolume:
-    """Read a DOCKER_VOLUME that the agent provides itself. Raises InvalidValue."""
+    """Parse a DOCKER_VOLUME that the agent provides without dockerd. Raises InvalidValue."""
     source, field = volume.source.docker_volume, f"{where}.source.docker_volume"
     docker_only = "requires the Docker containerizer"
     if not _VOLUME_NAME.fullmatch(source.name):

@@ -107,7 +107,8 @@ class AgentState:
         self.registered = False
         # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
-        # The agent's cluster ID, and the latest registry mark that the agent has seen.
+        # The agent's cluster ID, and the latest progress marker of the master's registry that the
+        # agent has seen.
         self.position = Position()
         # During shutdown, the effect to emit after the last exit, and whether it was emitted.
         self.stop: Stop | MasterShutdown | None = None
@@ -116,14 +117,15 @@ class AgentState:
         self.drain: pb.DrainConfig | None = None
         # Why the agent rejects new tasks, or "" if the agent is healthy.
         self.unhealthy = ""
-        # Whether the agent id was last registered from another origin.
+        # Whether the work directory may have been moved or copied since the last registration.
         self.moved = False
-        # Whether this agent can pause tasks, and whether its master handles UPDATE_PAUSE.
+        # Whether this agent can pause tasks.
         self.can_pause = True
         # The master's --max-kill-grace.
         self.max_grace_s = math.inf
         self.master_accepts_pauses = False
-        # Whether the tasks in the last REGISTER held more CPUs than the agent has, due to a pause.
+        # Whether the tasks in the last REGISTER held more CPUs than the agent has. This happens
+        # while a paused task lends its CPUs to other tasks.
         self.reported_overdraft = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
@@ -169,7 +171,7 @@ class AgentState:
         return reserved_part(self.total)
 
     def checkpoint_agent(self) -> None:
-        """Queue a checkpoint of the agent's info, origin, epoch, position and drain state."""
+        """Queue a checkpoint of the agent's own record, including its info and drain state."""
         record = checkpoint_pb2.Agent(
             info=self.info,
             boot_id=self.settings.boot_id,
@@ -265,7 +267,7 @@ class AgentState:
                 self.effects.append(StopProbe(container_id, check.name))
 
     def resume(self, task: Task, now: Now) -> bool:
-        """End the task's pause and restart its time limit. Return whether it was paused."""
+        """End a task's pause, and continue its time limit. Return whether the task was paused."""
         pause, container_id = task.pause, task.executor.container_id
         if pause is None or not pause.active:
             return False
@@ -278,7 +280,7 @@ class AgentState:
         return True
 
     def thaw(self, executor: Executor, pause: Pause) -> None:
-        """Let the container's processes run again, whether or not they are frozen."""
+        """Emit a ResumeContainer effect, which is harmless if the container is not frozen."""
         pause.number += 1
         self.effects.append(ResumeContainer(executor.container_id, pause.number))
 
@@ -353,7 +355,7 @@ class AgentState:
             elif task.kill_cause is not None:
                 task.kill_cause.fill(status)
             elif self.stop is not None:
-                # Without a reason, schedulers would take this for a kill on request.
+                # Set a reason, so that schedulers can tell an agent shutdown from a requested kill.
                 status.reason = pb.TaskStatus.REASON_AGENT_DRAINING
         elif status.reason == pb.TaskStatus.REASON_EXECUTOR_TERMINATED and (
             self.stop is not None or self.drain is not None

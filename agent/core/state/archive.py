@@ -1,4 +1,4 @@
-"""Records of ended tasks and executors, from which a new leader completes its history."""
+"""Records of ended tasks and executors, which fill gaps in a new leading master's history."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Archive(Protocol):
     """The agent's durable history.
 
     Attributes:
-        existed: Whether an earlier run of the agent left one.
+        existed: Whether an earlier run of the agent left a history file.
     """
 
     existed: bool
@@ -39,7 +39,7 @@ def task_record(task: Task, agent_id: str, now: Now) -> history_pb2.Record:
 
 
 def executor_record(executor: Executor, agent_id: str, now: Now) -> history_pb2.Record | None:
-    """Describe an executor's own allocation, or return None if it has none."""
+    """Return a history record for an executor's own resources, or None if it has none."""
     if executor.info is None or not executor.info.resources or executor.launched is None:
         return None
     message = pb.Task(
@@ -53,7 +53,8 @@ def executor_record(executor: Executor, agent_id: str, now: Now) -> history_pb2.
 
 
 def _record(message: pb.Task, executor: Executor, launched: Now, now: Now) -> history_pb2.Record:
-    # The launch time is the master's, so this host's wall clock is the last resort.
+    # The launch time comes from the master's clock, which may differ from this host's. Measure the
+    # run time on the monotonic clock where possible.
     ran_s = now.monotonic_s - launched.monotonic_s
     if not executor.has_monotonic_end:
         ran_s = now.wall_s - launched.wall_s

@@ -43,7 +43,7 @@ class Mount:
     container_path: str
     options: tuple[str, ...] = ()
     type: str = ""
-    # The names of a library's symbolic links in its directory on the host.
+    # The names of the symlinks to this library in its host directory, such as libcuda.so.1.
     links: tuple[str, ...] = ()
 
     @property
@@ -78,17 +78,17 @@ class Edits:
 
 
 NO_EDITS: Final = Edits()
-# Carries `Edits.groups` to the checkpoint and to the default executor.
+# The environment variable that passes `Edits.groups` to the checkpoint and the default executor.
 GROUPS_VARIABLE: Final = "MESOS_PY_DEVICE_GROUPS"
 
 
 def groups_in(variables: Mapping[str, str]) -> list[int]:
-    """Return the groups of a container's devices, from variables that the agent has set."""
+    """Return the GIDs needed to access a container's devices, parsed from its environment."""
     return [int(each) for each in variables.get(GROUPS_VARIABLE, "").split(",") if each]
 
 
 def merge(parts: Sequence[Edits]) -> Edits:
-    """Combine edits without duplicates. For one path or variable, the last wins."""
+    """Merge CDI edits. If a path or variable appears twice, the last definition wins."""
     return Edits(
         nodes=tuple({n.path: n for each in parts for n in each.nodes}.values()),
         mounts=tuple({m.container_path: m for each in parts for m in each.mounts}.values()),

@@ -13,14 +13,19 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
-# Per resource.
+# The maximum number of devices of one resource, such as `gpus`.
 MAX_DEVICES: Final = 256
 UNLISTED: Final = "no CDI file describes it"
 
 
 @dataclass(frozen=True)
 class DeviceSettings:
-    """The CDI kind, or "", of each resource in `--devices`, and whether cgroups enforce access."""
+    """The agent's device configuration.
+
+    Attributes:
+        kinds: The CDI kind of each resource in `--devices`, or "" if the resource has none.
+        enforced: Whether cgroups keep tasks from opening unassigned devices.
+    """
 
     kinds: Mapping[str, str] = field(default_factory=dict)
     enforced: bool = False
@@ -28,21 +33,21 @@ class DeviceSettings:
 
 @dataclass(frozen=True)
 class Device:
-    """One unit of a resource. `name` is KIND=ID, or RESOURCE=INDEX without CDI."""
+    """One assignable device, such as a GPU. `name` is KIND=ID, or RESOURCE=INDEX without CDI."""
 
     resource: str
     name: str
-    # All of its IDs, such as a UUID and an index.
+    # All IDs of the device, such as a UUID and an index.
     ids: tuple[str, ...] = ()
-    # Why it cannot be assigned, or "".
+    # Why the device cannot be assigned, or "".
     problem: str = ""
-    # The edits of its CDI file and of its entry in that file.
+    # The container edits for all devices in the CDI file (`shared`), and for this device (`own`).
     shared: Edits = NO_EDITS
     own: Edits = NO_EDITS
 
 
 class Inventory(NamedTuple):
-    """The discovered devices, and the numbers of all their nodes."""
+    """The discovered devices, and the major and minor numbers of their device nodes."""
 
     devices: tuple[Device, ...] = ()
     numbers: frozenset[DeviceNumber] = frozenset()
@@ -57,10 +62,11 @@ def is_uuid(device_id: str) -> bool:
 
 
 class DevicePool:
-    """The assignment state.
+    """Tracks which container holds each device.
 
-    `gpus` without `--devices` is advisory: containers are told indices, but nothing is hidden,
-    delayed or refused, because existing programs choose their GPUs themselves.
+    If `--devices` does not list `gpus`, GPU assignment is only advisory, because existing programs
+    choose their own GPUs. Containers are told their GPU indices, but no GPU is hidden and no launch
+    is delayed or refused.
     """
 
     def __init__(self, settings: DeviceSettings, total: Resources) -> None:
@@ -69,7 +75,7 @@ class DevicePool:
         advisory = ["gpus"] if 0 < scalars.get("gpus", 0) <= MAX_DEVICES * MILLI else []
         self.counts = {name: scalars.get(name, 0) // MILLI for name in (*self.kinds, *advisory)}
         self.inventory = Inventory()
-        # By container id. `waiting` has the launches whose devices are not free yet.
+        # The containers that hold devices, and the launches that wait for devices, by container id.
         self.holders: dict[str, Executor] = {}
         self.waiting: dict[str, ContainerSpec] = {}
         # The devices last reported to the master, or None if the master does not accept device
@@ -82,14 +88,15 @@ class DevicePool:
         }
 
     def known(self, resource: str) -> list[Device]:
-        """Return a resource's devices, including those beyond its count."""
+        """Return all known devices of a resource, even if the agent offers fewer."""
         discovered = [each for each in self.inventory.devices if each.resource == resource]
         return self._numbered.get(resource, discovered)
 
     def slots(self, resource: str) -> list[tuple[Device, Executor | None]]:
-        """Return the device and holder of each unit of a resource."""
+        """Return a resource's devices, each with the executor that holds it, or None if free."""
         known, count = self.known(resource), self.counts[resource]
-        # Match by ID: an index that was assigned without CDI is the same device with CDI.
+        # Match by ID rather than by name, so that a device assigned before CDI was enabled is still
+        # recognized.
         by_id = {each: device for device in known for each in device.ids}
         held: dict[str, tuple[Device, Executor]] = {}
         for executor in self.holders.values():

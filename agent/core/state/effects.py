@@ -128,8 +128,8 @@ class KillContainer:
 
     container_id: str
     signal: Signal
-    # If set, TERM means an ordered stop that sends this signal to the program before its children.
-    # "" selects the image's STOPSIGNAL, or else SIGTERM.
+    # If set, this signal replaces SIGTERM and goes to the task's program before its children. ""
+    # selects the image's STOPSIGNAL, or else SIGTERM.
     stop_signal: str | None = None
 
 
@@ -151,10 +151,11 @@ class RefreshTemplates:
 
 @dataclass(slots=True)
 class PauseContainer:
-    """Effect that freezes all processes of a container, or moves the end of its pause.
+    """Effect that freezes all processes of a container, or changes when its pause ends.
 
     The processes must run again at `until_s` on the monotonic clock, even if the agent has died.
-    One `on_pause_applied` with the same `number` follows, unless a later effect supersedes it.
+    The result is reported through `on_pause_applied` with the same `number`, unless a later effect
+    supersedes this effect.
     """
 
     container_id: str
@@ -164,7 +165,7 @@ class PauseContainer:
 
 @dataclass(slots=True)
 class ResumeContainer:
-    """Effect that thaws a container, if it is frozen. It is answered like PauseContainer."""
+    """Effect that thaws a container if it is frozen. `on_pause_applied` reports the result."""
 
     container_id: str
     number: int

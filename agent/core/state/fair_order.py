@@ -1,4 +1,4 @@
-"""The order in which a bounded list forgets its entries."""
+"""An eviction order for bounded collections that is fair among users."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class FairOrder(Generic[K]):
         self._totals[user] += weight
 
     def pop(self) -> K:
-        """Remove and return the next key to forget."""
+        """Remove and return the next key to evict."""
         key = next(iter(self._weights[max(self._totals, key=self._totals.__getitem__)]))
         self._remove(key)
         return key

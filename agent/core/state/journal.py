@@ -171,7 +171,7 @@ def _container(executor: Executor) -> bytes:
 
 def _set_owner(record: checkpoint_pb2.Owner, executor: Executor) -> None:
     if (owner := executor.framework.owner) is not None:
-        # Assigning even empty strings marks the message as present.
+        # Assigning the fields marks the protobuf message as present, even if both are empty.
         record.user, record.principal = owner
 
 

@@ -12,13 +12,13 @@ from mesos_py.v1 import types_pb2 as pb
 class Pause:
     """The current and past pauses of a task. Times are on the monotonic clock."""
 
-    # The length of the pauses that have ended.
+    # The total duration of the task's completed pauses.
     ended_s: float = 0.0
-    # When the current pause began, or None if the task is not paused, and when its lease ends.
+    # The start and expiry of the current pause. `since_s` is None if the task is not paused.
     since_s: float | None = None
     until_s: float = 0.0
-    # While paused, the reason for the pause. Otherwise, the error of the last attempt, if it
-    # failed.
+    # While paused, the reason for the pause. Otherwise, the error of the last failed attempt to
+    # pause the task.
     message: str = ""
 
     # The remaining fields are not checkpointed.
@@ -28,17 +28,16 @@ class Pause:
     as_of_s: float = 0.0
     # Identifies the latest PauseContainer or ResumeContainer effect.
     number: int = 0
-    # The sequence number of the latest PAUSE_TASK on the current stream.
+    # The sequence number of the latest PAUSE_TASK on the current connection to the master.
     sequence: int = 0
     # Whether the state changed after REGISTER was built, but before the master's reply.
     unreported: bool = False
-    # Since when the agent has had no master, or None if it has one.
+    # When the agent lost its master, or None while the agent is registered.
     alone_since_s: float | None = None
     # What was left of the time limit when the current pause began.
     limit_left_s: float | None = None
-    # When the checks stopped, and the time that each check had left until its next probe. The
-    # checks stay stopped until the processes run again, which is a little after the end of the
-    # pause.
+    # When the task's checks were suspended, and the time that each check had left until its next
+    # probe. The checks restart once the thaw completes, slightly after the pause ends.
     checks_stopped_s: float | None = None
     probes_due_in_s: dict[str, float] = field(default_factory=dict)
     # When the task was told to terminate, if it was still frozen and could not handle SIGTERM.
@@ -49,14 +48,14 @@ class Pause:
         return self.since_s is not None
 
     def current_s(self, now_s: float) -> float:
-        """Return the length of the current pause, which never outlasts its lease."""
+        """Return the duration of the current pause so far, counting no time after `until_s`."""
         if self.since_s is None:
             return 0.0
         # After a reboot, `since_s` can lie in the future.
         return max(0.0, min(now_s, self.until_s) - self.since_s)
 
     def end(self, now_s: float) -> None:
-        """Add the current pause, if there is one, to the past ones."""
+        """End the current pause, if any, and add its duration to `ended_s`."""
         if self.active:
             self.ended_s += self.current_s(now_s)
             self.since_s, self.alone_since_s, self.message = None, None, ""

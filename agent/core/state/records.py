@@ -33,7 +33,7 @@ Source: TypeAlias = pb.TaskStatus.Source.ValueType
 
 
 class Progress(NamedTuple):
-    """How far a task with set-up steps or sidecars has come."""
+    """The progress of a task that has set-up steps or sidecars."""
 
     wait_reason: str = ""
     has_main_started: bool = False
@@ -48,7 +48,8 @@ class Exit(NamedTuple):
     unknown: str = ""
     # Why a task with set-up steps or sidecars ended without running its main command.
     failure: str = ""
-    # Whether the main command had succeeded before any stop, and only sidecars were left.
+    # Whether the main command succeeded before a stop was requested, so that a stop affected only
+    # the sidecars.
     is_complete: bool = False
 
     @property
@@ -98,17 +99,18 @@ class Owner(NamedTuple):
 
 
 class Framework:
-    """A framework that has tasks or unacknowledged updates here.
+    """A framework that has tasks or unacknowledged updates on this agent.
 
-    Its `owner` never changes, because containers take their user from it. If the ID returns with
-    another owner, it gets a new record, and existing containers keep this one.
+    `owner` (the user and principal) never changes, because containers take their user from it. If
+    the framework ID is reused with another owner, the agent creates a new `Framework`, and existing
+    containers keep the old one.
     """
 
     __slots__ = ("framework_id", "info", "owner", "partition_aware", "reports_killing")
 
     def __init__(self, info: pb.FrameworkInfo, *, owner_known: bool = True) -> None:
         self.framework_id = info.id.value
-        # None if it was lost with a corrupt checkpoint record.
+        # None if the user and principal were lost because a checkpoint record was corrupt.
         self.owner: Final = Owner(info.user, info.principal) if owner_known else None
         self.update(info)
 
@@ -175,11 +177,11 @@ class Task:
     status_template: pb.TaskStatus | None = None
     # Custom executors: whether the task was sent to the executor.
     delivered: bool = False
-    # Policy of the last KILL, which is resent if the executor reconnects. For a command task, it is
-    # set only by a kill that chooses the signal.
+    # Policy of the last KILL, which is resent if the executor reconnects. For a command task, the
+    # field is set only if the kill overrides the stop signal.
     kill: pb.KillPolicy | None = None
-    # Command tasks: the run time at which the next time limit is due, and whether the notice signal
-    # was sent.
+    # Command tasks: the run time at which the next time limit is due, and whether the signal that
+    # warns of the limit was sent.
     next_limit_s: float = 0.0
     was_notified: bool = False
     # Custom executors: set if the agent itself is killing the task.
@@ -230,7 +232,11 @@ class Task:
 
     @property
     def stop_signal(self) -> str | None:
-        """The signal of an ordered stop, "" for the default, or None for SIGTERM to the group."""
+        """The name of the signal that stops the task, from its kill policy's `stop` field.
+
+        "" selects the default signal. None means that the policy has no `stop`, so the whole
+        process group gets SIGTERM.
+        """
         policy = self.info.kill_policy
         if self.kill is not None and self.kill.HasField("stop"):
             policy = self.kill
@@ -303,12 +309,13 @@ class Executor:
     predates_boot: bool = False
     # Whether the container's end time is known on the same monotonic clock as its launch time.
     has_monotonic_end: bool = True
-    # None until the first sample. It is not checkpointed.
+    # The container's CPU and memory samples, or None before the first sample. Not checkpointed.
     usage: UsageSeries | None = None
     # The assigned device names by resource, and the environment variables for those devices.
     devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
     device_env: dict[str, str] = field(default_factory=dict)
-    # The environment variables rendered from templates. They are stored with the rendered files.
+    # The environment variables rendered from templates. The variables are saved alongside the
+    # rendered files.
     rendered_env: dict[str, str] = field(default_factory=dict, repr=False)
 
     def fill(
@@ -449,7 +456,7 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
     for name, limit in info.limits.items():
         message.limits[name].CopyFrom(limit)
     redact(message)
-    # The executor may have exited, so the master cannot look its user up.
+    # Include the user, because the master cannot look it up once the executor has exited.
     if user := info.command.user or info.executor.command.user:
         message.user = user
     if info.HasField("max_completion_time"):

@@ -1,4 +1,4 @@
-"""A task's command and usage, which only its agent keeps."""
+"""Report a task's command line and resource usage, which the master does not store."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from mesos_py.v1.history_pb2 import TaskDetails
 
 MAX_COMMAND_CHARS: Final = 4096
 MASK: Final = "[secret]"
-# Protobuf strings cannot contain surrogates, so no secret matches these.
+# Placeholders for use while masking secrets. Protobuf strings cannot contain surrogates, so these
+# characters never occur in a secret.
 _SEPARATOR: Final = "\ud800"
 _HIDDEN: Final = "\ud801"
 

@@ -14,10 +14,15 @@ _MIN_INTERVAL_S: Final = 0.1
 
 
 class UsageSeries:
-    """Samples that merge in pairs when there are too many, keeping CPU time and memory peaks."""
+    """A time series of a container's CPU and memory use, with at most MAX_POINTS points.
+
+    When the series is full, adjacent points are merged. Merging preserves the total CPU time and
+    the memory peaks.
+    """
 
     def __init__(self) -> None:
-        # For each point: its monotonic end, the CPU time up to then, and its highest memory sample.
+        # For each point: its monotonic end time, the cumulative CPU time, and its highest memory
+        # sample.
         self._ends_s = array("d")
         self._cpu_s = array("d")
         self._mem_mb = array("f")
@@ -42,7 +47,7 @@ class UsageSeries:
         self._mem_mb.append(mem_mb)
 
     def fill(self, usage: history_pb2.TaskDetails.Usage, created_s: float, since_s: float) -> None:
-        """Add the points after `since_s`, for a container that was created at `created_s`."""
+        """Copy the points after `since_s` to `usage`. `created_s` is the container's start time."""
         for n in range(bisect_right(self._ends_s, since_s), len(self._ends_s)):
             start_s, before_s = (self._ends_s[n - 1], self._cpu_s[n - 1]) if n else (created_s, 0)
             interval_s = max(_MIN_INTERVAL_S, self._ends_s[n] - start_s)

@@ -20,7 +20,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 # With this many unacknowledged updates, only the newest check result is kept for later.
 MAX_WAITING: Final = 8
-# The pause between reports of failures in the grace period doubles within these bounds.
+# Bounds of the exponential backoff between reports of failed probes during a check's grace period.
 _MIN_NOTICE_PAUSE_S: Final = 2.0
 _MAX_NOTICE_PAUSE_S: Final = 60.0
 
@@ -121,11 +121,15 @@ def _update_health(
 def _report_grace_failure(
     s: AgentState, task: Task, check: Check, outcome: Outcome, now: Now
 ) -> None:
-    """Tell the job scheduler why a check has not passed yet. Other frameworks expect no update."""
+    """Report why a health check is still failing during its grace period.
+
+    Only the job scheduler gets this update, because other frameworks do not expect it.
+    """
     if all(label.key != JOB_LABEL for label in task.info.labels.labels):
         return
     reason, last = f"the health check has not passed yet: {outcome.text}", task.status
-    # A restart of the agent begins a new grace period, which must not hide an earlier result.
+    # Send nothing if the reason is unchanged or the task already has a health result. An agent
+    # restart begins a new grace period, whose reports must not replace that result.
     if last is not None and (last.wait_reason == reason or last.HasField("healthy")):
         return
     if now.monotonic_s < check.next_notice_s or s.updates.waiting(task.key):

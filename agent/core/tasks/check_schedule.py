@@ -96,7 +96,7 @@ def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
         and task.info.health_check.try_host_address
         and isinstance(target, HttpProbe | TcpProbe)
     ):
-        # The name is the agent's own, because the task can set $HOST to anything.
+        # Use the agent's hostname rather than $HOST, which the task can set to anything.
         target = replace(target, agent_host=s.info.hostname)
     s.effects.append(StartProbe(container_id, check.name, check.number, target, plan.timeout_s))
     if plan.timeout_s:

@@ -22,7 +22,7 @@ AGENT = pb.TaskStatus.SOURCE_AGENT
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
-    """Start the timer of the time limits. Report TASK_RUNNING unless set-up comes first."""
+    """Start a task's time limits, and report TASK_RUNNING unless the task is still setting up."""
     for task in list(executor.tasks.values()):
         if not task.is_setting_up:
             s.report(task, pb.TASK_RUNNING, now)
@@ -80,11 +80,11 @@ def _terminate(s: AgentState, executor: Executor, grace_s: float, now: Now) -> N
 
 
 def _use_preemption_signal(s: AgentState, task: Task) -> None:
-    """Make the preemption signal the stop signal, if the cluster is interrupting the task."""
+    """Stop the task with its `preemption_signal` on preemption, drain or agent shutdown."""
     name, cause = (task.kill or task.info.kill_policy).stop.preemption_signal, task.kill_cause
     is_preempted = cause is not None and cause.reason == pb.TaskStatus.REASON_CONTAINER_PREEMPTED
     if name and (is_preempted or s.drain is not None or s.stop is not None):
-        # Stored, so that a restarted agent continues the stop with the same signal.
+        # Checkpoint the choice, so that a restarted agent continues to use the same signal.
         task.kill = pb.KillPolicy(stop=pb.KillPolicy.Stop(signal=name))
         s.journal.task(task)
 
@@ -140,7 +140,10 @@ def _kill_overdue(s: AgentState, task: Task, now: Now) -> None:
 
 
 def _cut_short(task: Task, now: Now) -> str:
-    """Return a remark for the terminal update if an ordered stop ended in SIGKILL, or else ""."""
+    """Return a note for the final status if the task was killed after its grace period, or "".
+
+    Only tasks whose kill policy has a `stop` get the note.
+    """
     since_s = task.executor.stopping_since_s
     if since_s is None or not task.executor.forced or task.stop_signal is None:
         return ""
@@ -164,7 +167,8 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
 def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
     """Send the terminal update for a task whose processes have all exited."""
     for task in list(executor.tasks.values()):
-        # After a stall of the agent, the deadline can fire before an earlier exit is noticed.
+        # Let a successful exit override the time limit. If the agent stalls, the timer can fire
+        # before the agent notices that the task has already exited.
         in_time = exit.status == 0 and executor.cause == completion_deadline.cause(task.info)
         if executor.cause is not None and not (in_time or exit.is_complete):
             message = executor.cause.message + _cut_short(task, now)

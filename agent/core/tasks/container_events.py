@@ -31,7 +31,8 @@ def set_image_digest(s: AgentState, container_id: str, digest: str) -> None:
     for task in executor.tasks.values():
         task.status_template = None
         if task.status is not None:
-            # Recovery reads the digest from here, even if the agent dies before TASK_RUNNING.
+            # Checkpoint the digest in the last status, so that recovery finds it even if the agent
+            # dies before TASK_RUNNING.
             task.status.container_status.image_digest = digest
             s.journal.task(task)
 
@@ -53,7 +54,7 @@ def started(s: AgentState, container_id: str, pid: int, start_ticks: int, now: N
 
 
 def progressed(s: AgentState, container_id: str, progress: Progress, now: Now) -> None:
-    """Handle a report about set-up steps and sidecars, which recovery may repeat."""
+    """Handle a progress report on set-up steps and sidecars. Reports may repeat after recovery."""
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container progressed", container=container_id)

@@ -101,7 +101,7 @@ def _endpoint_variables(settings: Settings) -> dict[str, str]:
 
 
 def amount_variables(resources: Iterable[pb.Resource]) -> dict[str, str]:
-    """Return the task's CPUs, and its memory in MB."""
+    """Return the environment variables MESOS_TASK_CPUS and MESOS_TASK_MEM (in MB)."""
     totals = {"cpus": 0.0, "mem": 0.0}
     for each in resources:
         if each.name in totals:

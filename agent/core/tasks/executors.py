@@ -276,7 +276,8 @@ def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> N
         _send_kill(s, task, task.kill)
     key = ("kill end", executor.container_id, task.key[1])
     if s.max_grace_s < math.inf and s.timers.at_s(key) is None:
-        # The executor gets some time to kill the task after the longest grace period.
+        # Kill the executor if the task outlives the maximum grace period. The extra `kill_grace_s`
+        # lets the executor kill the task itself first.
         s.timers.set(key, now.monotonic_s + s.max_grace_s + s.settings.kill_grace_s)
 
 
@@ -318,7 +319,7 @@ def on_task_deadline(s: AgentState, executor: Executor, task_id: str, now: Now) 
 
 
 def on_kill_timeout(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
-    """Kill an executor that failed to end an overdue task."""
+    """Kill an executor that failed to end a task after its `max_completion_time`."""
     _kill_for(s, executor, task_id, "after its max_completion_time", now)
 
 
@@ -344,7 +345,8 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
     if executor.connected:
         _send(s, executor, Event(type=Event.SHUTDOWN))
     policies = [each.info.kill_policy for each in executor.tasks.values() if executor.default]
-    # The default executor gives a task with a `stop` its own grace period.
+    # The default executor honors the grace period of each task that sets `kill_policy.stop`, so add
+    # the longest of those periods.
     own_s = max((grace_of(each) or 0 for each in policies if each.HasField("stop")), default=0)
     grace_s = own_s + shutdown_grace_s(s, executor.info)
     s.terminate(executor, grace_s, now, send_term=not executor.connected)

@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.images import normalize_path
 from mesos_py.v1 import types_pb2 as pb
 
-# The entry of `Settings.provided`.
+# The feature name in `Settings.provided` which shows that the agent can run images without dockerd.
 FEATURE: Final = "images"
 # Where containers with an image see their sandbox, as in Mesos.
 SANDBOX: Final = "/mnt/mesos/sandbox"
@@ -61,7 +61,7 @@ class Overrides:
 
 
 def as_mesos(given: pb.ContainerInfo) -> pb.ContainerInfo:
-    """Return the MESOS equivalent of a container. Raise InvalidValue if there is none."""
+    """Convert a `ContainerInfo` to type MESOS. Raise InvalidValue if it requires dockerd."""
     docker = given.docker
     if docker.privileged:
         raise InvalidValue("container.docker.privileged", True, _NEEDS_DOCKER)
@@ -212,5 +212,5 @@ def _source(where: str, volume: pb.Volume) -> Source:
 def _host_path(where: str, path: str) -> HostPath:
     if not path.startswith("/") or "\0" in path:
         raise InvalidValue(where, path, "must be an absolute path")
-    # The master authorized this form of the path.
+    # Use the normalized path, because that is the path that the master authorized.
     return HostPath(where, normalize_path(path))

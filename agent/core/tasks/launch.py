@@ -58,7 +58,7 @@ def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
         _set_launch_time(task, Now(now.monotonic_s, event.launched_time or now.wall_s))
     for executor_id in event.new_executors:
         executor_key = (framework.framework_id, executor_id.value)
-        # A command task can have the id of an executor that it prevented from starting.
+        # The executor did not start if its id is unknown, or if a command task already uses the id.
         if executor_key not in s.executors or not s.executors[executor_key].custom:
             # Otherwise the master would never release the executor's resources.
             executors.exited(s, executor_key, Exit(None))
@@ -185,8 +185,8 @@ def _running(s: AgentState, framework: Framework, info: pb.ExecutorInfo) -> Exec
         )
     if not same_executor(executor.info, info):
         raise InvalidValue("executor", key[1], "differs from the executor that runs under this id")
-    # The master authorized the framework's current user, but the tasks would run as the executor's
-    # user.
+    # Reject the launch if the framework's user has changed. The master authorized the new user, but
+    # the tasks would run as the executor's old user.
     if not info.command.user and executor.framework.info.user != framework.info.user:
         reason = f"was started for a user other than {framework.info.user!r}; use a new executor"
         raise InvalidValue("executor", key[1], reason)
@@ -346,7 +346,7 @@ def _spec(
     command: pb.CommandInfo,
     holders: list[pb.TaskInfo | pb.ExecutorInfo],
 ) -> ContainerSpec:
-    # An image may supply the program itself.
+    # With an image, the command may be empty, because the image can supply an entry point.
     image = has_image(holders[0].container)
     executable, argv = argv_of(command, image=image)
     return _container_spec(s, executor, command, holders, executable, argv)

@@ -1,9 +1,9 @@
 """Tell the scheduler what a slow launch is waiting for, in further TASK_STARTING updates.
 
-The same timer limits the rate of the TASK_RUNNING updates that report exits of sidecars.
+This module also rate-limits the TASK_RUNNING updates that report exits of sidecars.
 
-The tasks of executors get no such updates. They stay in TASK_STAGING until their executor reports
-on them, and both schedulers and agent recovery rely on that.
+Tasks that run under an executor get no such updates. These tasks stay in TASK_STAGING until their
+executor reports on them, and both schedulers and agent recovery rely on that.
 """
 
 from __future__ import annotations
@@ -33,17 +33,18 @@ def set_reason(s: AgentState, container_id: str, reason: str, now: Now) -> None:
 
 
 def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
-    """Report a starting task's new reason, or new exits of a running task's sidecars."""
+    """Send a status update if a task's `wait_reason` or its sidecars' exits have changed."""
     for task in executor.tasks.values():
         if task.state not in (pb.TASK_STARTING, pb.TASK_RUNNING) or executor.terminating:
             continue
         last = task.status or pb.TaskStatus()
-        # An update replaces the last one, so it must repeat why the health check fails.
+        # A status update replaces the previous update, so repeat any health check failure.
         reason = executor.wait_reason if task.state == pb.TASK_STARTING else last.wait_reason
         failure = last.message if last.HasField("healthy") and not last.healthy else None
         if (last.wait_reason, last.sidecar_exits) == (reason, executor.sidecar_exits):
             continue
-        # Updates must not pile up while the scheduler is away.
+        # Skip the update while earlier updates are unacknowledged, so that they do not pile up for
+        # a disconnected scheduler.
         if not s.updates.waiting(task.key):
             s.report(task, task.state, now, message=failure, wait_reason=reason)
         s.timers.set(("wait", executor.container_id), now.monotonic_s + REPORT_INTERVAL_S)

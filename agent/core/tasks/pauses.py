@@ -26,9 +26,10 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# How long the agent waits for a master before it resumes tasks whose CPUs are free.
+# How long a disconnected agent waits for a master before it resumes paused tasks whose CPUs are
+# free.
 MASTER_WAIT_S: Final = 10.0
-# How often a pause is reviewed.
+# How often the agent checks whether a paused task should resume.
 REVIEW_S: Final = 1.0
 
 
@@ -78,7 +79,7 @@ def _refusal(s: AgentState, task: Task, seconds: float) -> str:
 
 
 def _stop_clocks(s: AgentState, task: Task, pause: Pause, now_s: float) -> None:
-    """Stop the time limit and the checks. A probe in flight is discarded, and repeated later."""
+    """Suspend a paused task's time limit and checks. A running probe is repeated later."""
     timer = ("completion", task.executor.container_id)
     deadline_s = s.timers.at_s(timer)
     pause.limit_left_s = None if deadline_s is None else deadline_s - now_s
@@ -131,7 +132,8 @@ def applied(s: AgentState, container_id: str, number: int, error: str, now: Now)
 def _thawed(s: AgentState, task: Task, pause: Pause, now: Now) -> None:
     executor = task.executor
     if pause.killed_s is not None and executor.deadline_s is not None and not executor.forced:
-        # The grace period counts from the moment at which the task can handle SIGTERM.
+        # The task was frozen when it was told to stop. Extend its grace period by the time in which
+        # it could not handle SIGTERM.
         executor.deadline_s += now.monotonic_s - pause.killed_s
         s.journal.container(executor)
         s.timers.set(("force", executor.container_id), executor.deadline_s)
@@ -145,7 +147,7 @@ def _thawed(s: AgentState, task: Task, pause: Pause, now: Now) -> None:
 
 
 def review(s: AgentState, executor: Executor, now: Now) -> None:
-    """Resume a task if its lease has ended, or if the master is gone and its CPUs are free."""
+    """Resume a task if its pause has expired, or if there is no master and enough CPUs are free."""
     for task in executor.tasks.values():
         pause = task.pause
         assert pause is not None
@@ -162,12 +164,12 @@ def review(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def _has_room(s: AgentState, paused: Task) -> bool:
-    """Return whether the tasks that are not paused leave enough CPUs for this one."""
+    """Return whether the agent has enough free CPUs to resume the task `paused`."""
     return _fit(s, lambda task: task is paused or not task.is_paused)
 
 
 def _fit(s: AgentState, counts: Callable[[Task], bool]) -> bool:
-    """Return whether the agent has enough CPUs for its executors and the tasks `counts` selects."""
+    """Return whether the agent's CPUs cover all executors and each task where `counts` is true."""
     holders: list[pb.TaskInfo | pb.ExecutorInfo] = []
     for executor in s.containers.values():
         holders += [executor.info] if executor.info is not None else []
@@ -176,7 +178,7 @@ def _fit(s: AgentState, counts: Callable[[Task], bool]) -> bool:
 
 
 def _cpus(resources: Resources) -> int:
-    # Reserved CPUs are never lent.
+    # Count only unreserved CPUs, because a paused task never lends reserved CPUs.
     return resources.unreserved.scalars.get("cpus", 0)
 
 
@@ -184,7 +186,7 @@ def _cpus(resources: Resources) -> int:
 
 
 def registering(s: AgentState) -> None:
-    """Start a new stream, whose REGISTER call reports all pauses."""
+    """Reset pause reporting for a new master connection, whose REGISTER lists all pauses."""
     found = [task.pause for task in s.tasks.values() if task.pause is not None]
     for pause in found:
         pause.sequence, pause.unreported = 0, False
@@ -192,7 +194,10 @@ def registering(s: AgentState) -> None:
 
 
 def registered(s: AgentState, now: Now, *, accepted: bool) -> None:
-    """Report what has changed since REGISTER, or resume all tasks if the master cannot pause."""
+    """Report the pauses that changed since REGISTER was sent.
+
+    If the master does not support pausing (`accepted` is false), resume all tasks instead.
+    """
     s.master_accepts_pauses = accepted
     for task in s.tasks.values():
         if task.pause is None:

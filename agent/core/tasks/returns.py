@@ -15,7 +15,7 @@ RESTARTED: Final = "the agent restarted before the container was started"
 
 
 def return_container(s: AgentState, container_id: str, why: str, now: Now) -> None:
-    """Hand back the tasks of a container that could not start because of a host fault."""
+    """Return a container's tasks to their scheduler, because a host fault prevented the launch."""
     return_unstarted(s, container_id, _describe_fault(why), now)
 
 
@@ -24,7 +24,7 @@ def _describe_fault(why: str) -> str:
 
 
 def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> None:
-    """Hand back the tasks of a container whose process never started."""
+    """Tell the scheduler that a container's tasks never started and can be placed again."""
     executor = s.containers.get(container_id)
     if executor is not None and not executor.killed:
         for task in list(executor.tasks.values()):
@@ -33,7 +33,7 @@ def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> No
 
 
 def withdraw(s: AgentState, effect: Effect, why: str, now: Now) -> bool:
-    """Hand back the tasks of an effect that will not run. Return whether it was a launch."""
+    """If `effect` launches tasks, report them as never started and return True."""
     if isinstance(effect, LaunchContainer):
         return_container(s, effect.spec.container_id, why, now)
         return True

@@ -12,7 +12,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def processes_in(spec: ContainerSpec) -> list[pb.TaskProcess]:
-    """Return a container's steps and sidecars."""
+    """Return a container's set-up steps and sidecars."""
     task = next(iter(spec.holders), None)
     return [*task.setup, *task.sidecars] if isinstance(task, pb.TaskInfo) else []
 
@@ -27,7 +27,7 @@ def spec_of(spec: ContainerSpec, process: pb.TaskProcess) -> ContainerSpec:
     variables = command_variables(process.command)
     container = pb.ContainerInfo(type=pb.ContainerInfo.MESOS)
     container.MergeFrom(spec.container or pb.ContainerInfo())
-    # These options describe the main command, or its image.
+    # Drop the Docker parameters that apply only to the main command or to its image.
     dropped = {"entrypoint"}
     if process.HasField("image"):
         dropped |= {"workdir", "w"}

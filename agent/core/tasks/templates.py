@@ -1,4 +1,4 @@
-"""The validation of a task's templates, the values that they may read, and their refreshes."""
+"""Validate a task's templates, supply their variables, and handle requests to re-render them."""
 
 from __future__ import annotations
 
@@ -35,13 +35,16 @@ def validate(info: pb.TaskInfo) -> None:
 
 
 def task_of(executor: Executor) -> Task | None:
-    """Return a container's command task if that has templates."""
+    """Return a container's command task if the task has templates, or else None."""
     tasks = () if executor.custom else executor.tasks.values()
     return next((each for each in tasks if each.info.templates.templates), None)
 
 
 def values_of(s: AgentState, task: Task) -> dict[str, object]:
-    """Return what a task's templates may read besides endpoints. The task can read all of it."""
+    """Return the values that a task's templates can use, other than service endpoints.
+
+    The values contain nothing that the task itself cannot read.
+    """
     info = task.info
     env = environment.for_command(s, task.executor, info)
     if has_image(info.container):
@@ -58,7 +61,7 @@ def values_of(s: AgentState, task: Task) -> dict[str, object]:
 
 
 def on_refresh(s: AgentState, framework_id: str, data: bytes) -> None:
-    """Pass a scheduler's new endpoints to those of its tasks that are running."""
+    """Re-render the templates of running tasks with new service endpoints from their scheduler."""
     try:
         refresh = templates.decode_refresh(data)
     except InvalidValue:
@@ -68,7 +71,8 @@ def on_refresh(s: AgentState, framework_id: str, data: bytes) -> None:
         task = s.tasks.get((framework_id, task_id))
         if task is None or task.executor.pid is None or task_of(task.executor) is None:
             continue
-        # A framework ID can return with another owner.
+        # Another user may have reused the framework ID, and must not change the templates of the
+        # earlier user's tasks.
         if (
             task.executor.framework is s.frameworks.get(framework_id)
             and not task.executor.abandoned

@@ -1,7 +1,8 @@
-"""The time limits of a command task, which do not count its pauses.
+"""The time limits of a command task. Time spent paused does not count.
 
-A task can have three, in this order: a notice, the time at which it is stopped with its signal and
-grace period, and `max_completion_time`, at which it is killed. One timer stands for the next one.
+A task can have up to three limits. At `stop.notice_after`, the task gets a warning signal. At
+`stop.after`, it gets its stop signal and a grace period. At `max_completion_time`, it is killed. A
+single timer tracks the next limit.
 """
 
 from __future__ import annotations
@@ -24,14 +25,15 @@ class Limit(enum.IntEnum):
 
 
 def _remaining(task: Task) -> list[tuple[float, Limit]]:
-    """Return the limits that are still ahead, earliest first, each with its run time."""
+    """Return (run time in seconds, kind) for each pending time limit, earliest first."""
     stop, found = task.info.kill_policy.stop, []
     if not task.executor.terminating:
         if stop.HasField("notice_after") and not task.was_notified:
             found.append((stop.notice_after.nanoseconds / 1e9, Limit.NOTICE))
         if stop.HasField("after"):
             found.append((stop.after.nanoseconds / 1e9, Limit.STOP))
-    # A stop at the time limit has its own deadline; see `max_grace_s`.
+    # Skip the KILL limit for a task that was stopped at `stop.after`. `max_grace_s` already bounds
+    # that task's grace period.
     kill_s, cause = completion_deadline.limit_s(task.info), task.executor.cause
     if kill_s is not None and (cause is None or cause != completion_deadline.stop_cause(task.info)):
         found.append((kill_s, Limit.KILL))
@@ -47,7 +49,7 @@ def watch(s: AgentState, task: Task, ran_s: float, now: Now) -> None:
 
 
 def reached(task: Task) -> Limit | None:
-    """Return the limit for which the timer has fired, or None if that no longer applies.
+    """Return the limit for which the timer has fired, or None if the limit no longer applies.
 
     If several limits have passed while the agent was down, the task still gets its stop signal and
     grace period.
@@ -57,14 +59,14 @@ def reached(task: Task) -> Limit | None:
 
 
 def max_grace_s(task: Task) -> float:
-    """Return the time that `max_completion_time` leaves after the stop signal."""
+    """Return the longest grace period that fits between `stop.after` and `max_completion_time`."""
     if (kill_s := completion_deadline.limit_s(task.info)) is None:
         return math.inf
     return kill_s - task.info.kill_policy.stop.after.nanoseconds / 1e9
 
 
 def notify(s: AgentState, task: Task) -> None:
-    """Send the task its notice."""
+    """Send the signal that warns a task of its approaching time limit."""
     task.was_notified = True
     s.journal.task(task)
     name = signal_name("notice_signal", task.info.kill_policy.stop.notice_signal)

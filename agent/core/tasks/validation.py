@@ -37,7 +37,7 @@ def unsupported_feature(task: pb.TaskInfo, provided: Set[str]) -> str | None:
 
 
 def _missing_for_processes(task: pb.TaskInfo, provided: Set[str]) -> str | None:
-    """Return a message if the own image of a set-up step or sidecar cannot be run."""
+    """Return an error message if this agent cannot run the image of a set-up step or sidecar."""
     for where, each in processes_of(task):
         container = pb.ContainerInfo(mesos=pb.ContainerInfo.MesosInfo(image=each.image))
         if each.HasField("image") and (problem := _missing_for_image(container, provided)):

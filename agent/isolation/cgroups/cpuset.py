@@ -56,7 +56,8 @@ class Cpuset(Controller):
         self.all = cpu_list(
             hierarchy.agent.read("cpuset.cpus" if self.v1 else "cpuset.cpus.effective")
         )
-        # Joining a cpuset can widen a process's affinity, so the cpusets repeat the agent's mask.
+        # Limit the cpusets to the agent's CPU affinity mask, because joining a cpuset can widen a
+        # process's affinity.
         allowed = self.all & options.affinity or self.all
         self._is_masked, self.all = allowed != self.all, allowed
         if self.v1:

@@ -1,4 +1,4 @@
-"""A BPF program that denies device nodes. Cgroup v2 has no files for this."""
+"""A BPF program that denies access to device nodes, since cgroup v2 has no `devices.deny` file."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _PROG_LOAD: Final = 5
 _PROG_ATTACH: Final = 8
 _PROG_TYPE_CGROUP_DEVICE: Final = 15
 _ATTACH_CGROUP_DEVICE: Final = 6
-# Filters of child cgroups, such as runc's, then apply in addition to this one.
+# With BPF_F_ALLOW_MULTI, this filter still applies if a child cgroup, such as runc's, adds its own.
 _ALLOW_MULTI: Final = 2
 _TYPES: Final = {"b": 1, "c": 2}
 _ACCESS_MKNOD: Final = 1
-# Opcodes. Except for the load, the second operand is a constant.
+# BPF opcodes. The arithmetic and jump opcodes take a constant as their second operand.
 _LOAD_WORD, _AND, _SHIFT_RIGHT, _MOVE, _SKIP_UNLESS, _EXIT = 0x61, 0x57, 0x77, 0xB7, 0x55, 0x95
 # Registers.
 _RESULT, _CONTEXT, _VALUE = 0, 1, 2
@@ -34,13 +34,14 @@ def _op(code: int, target: int = 0, value: int = 0, *, source: int = 0, offset: 
 
 
 def _program(denied: Iterable[DeviceNumber]) -> bytes:
-    # The context has three words: access << 16 | type, major and minor.
+    # The input, `struct bpf_cgroup_dev_ctx`, has three words: (access << 16 | type), major and
+    # minor.
     first, major, minor = (_op(_LOAD_WORD, _VALUE, source=_CONTEXT, offset=at) for at in (0, 4, 8))
     deny, allow = (_op(_MOVE, _RESULT, verdict) + _op(_EXIT) for verdict in (0, 1))
     code = first + _op(_SHIFT_RIGHT, _VALUE, 16)
     code += _op(_SKIP_UNLESS, _VALUE, _ACCESS_MKNOD, offset=2) + allow
     for each in denied:
-        # Each mismatch skips to the next device.
+        # If the type, major or minor number differs, jump to the test for the next device.
         code += first + _op(_AND, _VALUE, 0xFFFF)
         code += _op(_SKIP_UNLESS, _VALUE, _TYPES[each.type], offset=6)
         code += major + _op(_SKIP_UNLESS, _VALUE, each.major, offset=4)

@@ -42,6 +42,6 @@ class Devices(Controller):
         return group
 
     def recover(self, container_id: str, resources: Resources) -> None:
-        # A container started before --devices was set has no devices cgroup, which its checks need
-        # to join.
+        # Create the cgroup if the container started before --devices was set. The container's
+        # command checks must be able to join it.
         self.group(container_id).make()

@@ -121,7 +121,8 @@ def find(
     has_devices = any("=" in each for each in options.devices)
     if "devices" in mounted:
         devices = _hierarchy(group(mounted["devices"].point), options, agent_id, 1)
-        # Groups from a run with --devices must still be joined and removed.
+        # Use the devices hierarchy even without --devices if an earlier agent run left cgroups
+        # there, because they must still be joined and removed.
         if has_devices or devices.agent.read_or_none(PROCS) is not None:
             places["devices"] = devices
     elif has_devices and unified is not None:

@@ -23,7 +23,7 @@ class Footprints:
         self._members = Members()
 
     def _bundles(self, container_id: str) -> list[str]:
-        """Return the possible names of the bundles of a container, its steps and its sidecars."""
+        """Return the possible runc bundle names of a container, its set-up steps and sidecars."""
         if not Path(self._work_dir, sandbox.SUPERVISORS, container_id).exists():
             return [container_id]
         pattern = f"{sandbox.BUNDLES}/{container_id}{sandbox.BUNDLE_SEPARATOR}*"
@@ -39,8 +39,8 @@ class Footprints:
         """Measure the sandbox `parts`, with its TMPDIR, writable layer and unlinked files.
 
         `pid` is the main process, or 0 before the start. The first `volume_bytes` of unlinked files
-        are free, because a database may hold them in a persistent volume that it was allocated.
-        Raises Stopped, or OSError if the sandbox cannot be read.
+        are not counted, because those files may be in the task's persistent volumes, as with a
+        database. Raises Stopped, or OSError if the sandbox cannot be read.
         """
         temporary = temp_dirs.parts_of(parts[-1])
         layers = [(sandbox.BUNDLES, name, sandbox.UPPER) for name in self._bundles(parts[-1])]
@@ -50,7 +50,8 @@ class Footprints:
             paths = ("/".join((self._work_dir, *x, "")) for x in (parts, temporary, (VOLUMES,)))
             has_overlay = any(Path(self._work_dir, *each).exists() for each in layers)
             own = Ownership(top.st_dev, top.st_uid, (*paths, f"{SANDBOX}/"), has_overlay)
-            # Unlinked files come first, so that a file that is deleted meanwhile counts once.
+            # Measure unlinked files before walking the directories, so that a file that is deleted
+            # in between is not counted twice.
             unlinked = unlinked_files(self._members.of(parts[-1], pid, top.st_uid), own)
         counted = set(unlinked)
         found = [DiskUsage(max(0, sum(unlinked.values()) - volume_bytes), 0, len(unlinked))]

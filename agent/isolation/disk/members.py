@@ -1,4 +1,4 @@
-"""Find the processes of containers, with one scan of the host for all of them."""
+"""Find the processes of containers, sharing one scan of /proc among all containers."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ _MIN_REUSE_S: Final = 0.5
 class _Scan:
     def __init__(self) -> None:
         began_s = time.thread_time()
-        # A pid -> its children and the members of its session.
+        # Maps a pid to its children and to the members of the session that it leads.
         self.followers: dict[int, list[int]] = defaultdict(list)
-        # (uid, a name in the process's environment or cgroup path) -> pids.
+        # Maps (uid, name) to pids. The name is the container ID in a process's environment, or a
+        # component of its cgroup path.
         self.named: dict[tuple[int, str], list[int]] = defaultdict(list)
         for pid in psutil.pids():
             with contextlib.suppress(OSError, IndexError):  # The process has exited.
@@ -36,23 +37,25 @@ class _Scan:
             self.followers[leader].append(pid)
         uid = Path(f"/proc/{pid}").stat().st_uid
         groups = re.findall(r"/([^/\n]+)", read_file(f"/proc/{pid}/cgroup").decode("latin-1"))
-        # The ID of a probe or nested container starts with that of its container.
+        # A probe or nested container has an ID of the form PARENT.SUFFIX, and counts toward its
+        # parent container.
         for name in {marked_container(pid).partition(".")[0], *groups}:
             self.named[uid, name].append(pid)
 
 
 class Members:
-    """A recent view of the host's processes. Thread-safe."""
+    """Finds a container's processes in a cached scan of /proc. Thread-safe."""
 
     def __init__(self) -> None:
         self._scan: _Scan | None = None
 
     def of(self, container_id: str, leader: int, uid: int) -> set[int]:
-        """Return the pids of the container that `uid` owns and whose main process is `leader`."""
+        """Return a container's pids, given its main process `leader` and its user `uid`."""
         scan = self._scan
         if scan is None or time.monotonic() > scan.expires_s:
             scan = self._scan = _Scan()
-        # A process of another user could claim any container's ID.
+        # Match the uid too, because any user's process can put this container's ID in its
+        # environment.
         pending = [leader, *scan.named.get((uid, container_id), ())]
         found: set[int] = set()
         while pending:

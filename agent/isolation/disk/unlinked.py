@@ -29,11 +29,11 @@ class Ownership:
     """The criteria for charging a deleted file to a container.
 
     A file counts if it was in one of `directories` or in the image's writable layer, or if the
-    container's user owns it and has it open for writing. A library that was upgraded under a
-    running task is none of these.
+    container's user owns it and has it open for writing. These rules exclude a system library that
+    was replaced while the task had it loaded.
     """
 
-    # The file system of the work directory.
+    # The `st_dev` of the work directory's file system.
     device: int
     uid: int
     # Absolute paths that end with a slash, as the container's processes see them.
@@ -76,7 +76,10 @@ class _Process:
                 continue  # The file has been unmapped in the meantime.
 
     def _estimate_mapped_files(self) -> None:
-        """Count resident pages, since only root may stat a mapping and the file may be sparse."""
+        """Estimate the sizes of deleted, memory-mapped files from their resident pages.
+
+        Only root may stat a mapped file, and the mapping's length would overstate a sparse file.
+        """
         resident: dict[int, int] = {}
         for mapping in re.findall(_MAPPING_WITH_RSS, self._read("smaps")):
             _, _, mode, major, minor, inode, name, rss_kb = mapping
@@ -94,7 +97,8 @@ class _Process:
     def _is_own(self, link: Path, name: str, found: os.stat_result) -> bool:
         own = self._own
         if found.st_dev != own.device:
-            # The device number of a file in an overlay depends on where the layers are.
+            # Compare mount IDs to recognize a file in the container's overlay, because the file's
+            # `st_dev` depends on where the layers are stored.
             root = self._proc / "root"
             return own.has_overlay and _mount_id(link) == _mount_id(root) != _mount_id(Path("/"))
         if name.startswith(own.directories):

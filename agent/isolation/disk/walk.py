@@ -37,8 +37,8 @@ def measure_tree(
 ) -> DiskUsage:
     """Return the disk usage of the open directory `root`, counting hard links once.
 
-    The inodes in `counted` are left out, and those with several links are added to the set.
-    Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
+    The inodes in `counted` are skipped. Each hard-linked inode that the walk finds is added to
+    `counted`. Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
     """
     return _Walk(root, stopped, set() if counted is None else counted).run()
 

@@ -8,8 +8,8 @@
 
 SIGKILL at the end of the grace period is up to the caller.
 
-An init exits with the main process, and the kernel then kills everything in its PID namespace. The
-init is therefore suspended until the task has no process left.
+A container's init process exits with the main process, and the kernel then kills everything in its
+PID namespace. The init is therefore suspended until the task has no process left.
 """
 
 from __future__ import annotations
@@ -27,14 +27,15 @@ from agent.os_level.stopping import Process, ProcessTable, is_stopped
 # Bounds of the delay between checks for exits. Most tasks exit at once, so the delay grows.
 _MIN_POLL_S: Final = 0.005
 _MAX_POLL_S: Final = 0.1
-# How often all processes are read again even if none of the watched ones has exited.
+# The interval for rescanning /proc even if no watched process has exited.
 _RESCAN_S: Final = 1.0
-# How long a filter may take to write the rest of its input after the pipe has closed.
+# How long a pipeline filter, such as `tee`, may flush its output after its input has closed.
 _FLUSH_S: Final = 1.0
-# How long the first signal waits for busy shells. A shell that computes never becomes idle.
+# The maximum delay of the first signal while a shell may be starting a command. The limit is needed
+# because a CPU-bound shell never becomes idle.
 _SETTLE_S: Final = 0.25
 
-# The pid and start time of a process. Unlike its parent, these never change.
+# A process's identity: its pid and start time. The parent pid is left out, because it can change.
 _Key: TypeAlias = tuple[int, int]
 
 
@@ -51,29 +52,33 @@ class _OrderedStop:
         self._init: Process | None = None
         self._members: list[Process] = []
         self._known: dict[int, int] = {}
-        # The live processes of step 1, or None before that step.
+        # The processes that were signalled first and are still alive, or None before the first
+        # signal.
         self._first: list[Process] | None = None
         # The processes that were signalled, and the suspended shells that will be signalled later.
         self._signalled: set[_Key] = set()
         self._suspended: list[Shell] = []
         self._wrappers: list[Process] = []
-        # The programs that got the signal, and the children that they have had.
+        # The programs that were signalled (`_programs`), and all children seen under them
+        # (`_heirs`). A child is signalled when its program exits.
         self._programs: set[_Key] = set()
         self._heirs: set[_Key] = set()
-        # Shells and wrappers that do nothing about the signal. Their children count as orphans.
+        # Shells without a trap and wrappers such as `su`. They forward no signal, so their children
+        # are treated as orphans.
         self._passive: set[_Key] = set()
-        # When each filter was last seen with a writer.
+        # When each pipeline filter, such as `tee`, was last seen with a process writing to its
+        # input.
         self._filters: dict[_Key, float] = {}
-        # The processes whose exit can change what happens next.
+        # The processes to poll, because their exit can make another signal due.
         self._watched: list[Process] = []
 
     def poll(self, now_s: float) -> bool:
-        """Return whether `advance` is due, at a much lower cost than a process table."""
+        """Return whether `advance` should run. This check is much cheaper than scanning /proc."""
         self.poll_s = now_s + min(_MIN_POLL_S + (now_s - self._began_s) / 10, _MAX_POLL_S)
         return now_s >= self._rescan_s or not all(map(is_alive, self._watched))
 
     def advance(self, table: ProcessTable, now_s: float) -> bool:
-        """Signal the processes whose turn has come. Return whether the task has any left."""
+        """Send the signals that are now due. Return whether the task still has processes."""
         found = processes_of(table, self._target, self._known)
         members, pipes = found.members, Pipes(found.members)
         if self._first is None:
@@ -85,8 +90,8 @@ class _OrderedStop:
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
         self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
-        # Repeat, because `_signal` may mark a shell as passive, which makes its children count as
-        # orphans.
+        # Loop, because `_signal` may add a shell to `_passive`, which makes the shell's children
+        # count as orphans.
         while due := [each for each in self._orphans(members) if self._is_due(each, now_s)]:
             for each in due:
                 self._signal(table, each, pipes)
@@ -100,11 +105,11 @@ class _OrderedStop:
         return bool(members)
 
     def survivors(self) -> list[Process]:
-        """Return the processes of the last `advance` that are still alive."""
+        """Return the processes that the last `advance` found and that are still alive."""
         return list(filter(is_alive, self._members))
 
     def release(self) -> None:
-        """Resume the suspended shells and init, which exits with the main process's status."""
+        """Resume the suspended shells and the init process, so that the container can exit."""
         self._known = {}
         self._resume_shells()
         if self._init is not None:
@@ -154,10 +159,12 @@ class _OrderedStop:
             if any(map(self._is_member, shell.commands)):
                 self._suspended.append(shell)
                 continue
-            # A shell can ignore SIGINT and SIGQUIT, but SIGTERM ends a script that has no trap.
+            # If the script has no trap, end it with SIGTERM. The shell could ignore a stop signal
+            # such as SIGINT or SIGQUIT.
             send_quietly(shell.process, self._number if shell.has_trap else signal.SIGTERM)
             send_quietly(shell.process, signal.SIGCONT)
-        # `su` suspends itself when its child is suspended, and resumes the child when it resumes.
+        # `su` suspends itself along with its child, and resuming `su` also resumes the child.
+        # Resume such a wrapper only once its shell may run.
         waiting = {each.process.parent for each in self._suspended}
         for wrapper in self._wrappers:
             if wrapper.pid not in waiting and is_stopped(wrapper):
@@ -181,7 +188,7 @@ class OrderedStops:
         return len(self._stops)
 
     def begin(self, target: Target, number: int) -> None:
-        """Start to stop a task, unless that has been done. `advance` sends the first signals."""
+        """Start stopping a task. Idempotent. The next `advance` call sends the first signals."""
         if target.container_id not in self._stops:
             self._stops[target.container_id] = _OrderedStop(target, number, time.monotonic())
 
@@ -189,7 +196,7 @@ class OrderedStops:
         return container_id in self._stops
 
     def survivors(self, container_id: str) -> list[Process]:
-        """Return the live processes that a container's stop has found.
+        """Return the live processes that were found while stopping a container.
 
         The result includes processes that can no longer be traced to the container in other ways.
         """
@@ -210,7 +217,7 @@ class OrderedStops:
         return None if at_s is None else max(0.0, at_s - time.monotonic())
 
     def advance(self) -> None:
-        """Send the signals that are due. All tasks share one reading of the host's processes."""
+        """Send the signals that are due. All tasks share one scan of /proc."""
         now_s = time.monotonic()
         polled = {name: each for name, each in self._stops.items() if each.poll_s <= now_s}
         if due := [name for name, each in polled.items() if each.poll(now_s)]:

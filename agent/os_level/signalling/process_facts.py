@@ -1,4 +1,4 @@
-"""What /proc tells about a process. A process that has exited has empty or false values."""
+"""Read facts about a process from /proc. Results are empty or False if the process has exited."""
 
 from __future__ import annotations
 
@@ -38,13 +38,16 @@ def ignores(process: Process, number: int) -> bool:
 
 
 def is_init(process: Process) -> bool:
-    """Return whether a process is the first of a PID namespace below this one."""
+    """Return whether a process is PID 1 of a nested PID namespace."""
     pids = _status_field(process, b"NSpid").split()
     return len(pids) > 1 and pids[-1] == b"1"
 
 
 def program_name(process: Process) -> bytes:
-    """Return the name of a process's program. The kernel would name a shell after its script."""
+    """Return the name of a process's program, from its command line.
+
+    /proc/PID/comm is unsuitable, because it holds the script's name for a shell script.
+    """
     if (command_line := read(process, "cmdline")).startswith(b"npm "):
         return b"npm"  # npm replaces its command line with one word, such as "npm run train".
     names = [word.rpartition(b"/")[2] for word in command_line.split(b"\0")[:2]]

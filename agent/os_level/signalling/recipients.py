@@ -1,8 +1,8 @@
-"""The choice of the processes that get a signal which is meant for a task's program.
+"""Choose which of a task's processes receive a signal.
 
 The main process is often a shell that only waits for the program. A shell passes no signal on, and
-it runs a trap only after its foreground command has exited. A signal therefore goes through shells
-to the commands that they wait for, but never to the children of any other program.
+it runs a trap only after its foreground command has exited. The signal is therefore sent to the
+commands that the shell waits for. The children of an ordinary program are not signalled.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ from agent.os_level.signalling.process_facts import (
 from agent.os_level.stopping import Process, ProcessTable
 
 _SHELLS: Final = frozenset({b"sh", b"ash", b"bash", b"dash", b"ksh", b"mksh", b"zsh"})
-# These programs exit with their child. If they are signalled, they die at once, kill the child
-# within seconds or signal its whole process group.
+# Wrappers that exit with their child, so the child is signalled instead. A signalled wrapper would
+# die at once, kill the child within seconds, or signal the whole process group.
 _WRAPPERS: Final = frozenset({b"flock", b"runuser", b"su", b"time", b"timeout"})
-# These programs run one command after another, like a script without a trap. They pass only some
-# signals on, and often just to the shell around a command.
+# Programs that run a series of commands, and are treated like a shell script without a trap. They
+# forward only some signals, and often only to the shell that wraps a command.
 _RUNNERS: Final = frozenset({b"gmake", b"make", b"npm", b"xargs"})
 _LAUNCHERS: Final = _SHELLS | _WRAPPERS | _RUNNERS
-# These filters handle signals only to clean up, and then die.
+# Pipeline filters that die of a signal despite having a handler, which only cleans up.
 _FILTERS: Final = frozenset({b"bzip2", b"gzip", b"pigz", b"pv", b"sort", b"xz", b"zstd"})
 
 
 class Shell(NamedTuple):
-    """A shell around a program, the commands that it waits for, and whether it traps the signal."""
+    """A shell in a task, the commands that the shell waits for, and whether it traps the signal."""
 
     process: Process
     commands: list[Process]
@@ -48,12 +48,12 @@ class Shell(NamedTuple):
 
 
 class Recipients(NamedTuple):
-    """The processes that a signal for one process concerns.
+    """The processes involved in delivering a signal to a process tree.
 
     Attributes:
-        programs: The programs, including shells that handle the signal at once.
-        shells: The shells around the programs, with parents before children.
-        wrappers: The programs such as `su` around the programs.
+        programs: The processes to signal, including shells that can run their trap immediately.
+        shells: The shells that wait for those programs, with parents before children.
+        wrappers: The wrapper processes, such as `su`, above those programs.
     """
 
     programs: list[Process]
@@ -72,7 +72,7 @@ class Pipes:
         return {descriptor(each, fd) for each in self._members for fd in (1, 2)}
 
     def is_filter(self, process: Process, number: int) -> bool:
-        """Return whether a process reads another's output and would die of a signal, like `tee`.
+        """Return whether a process is a pipeline filter, like `tee`, that the signal would kill.
 
         Killing such a filter would break the pipe, and so end the program at its next line of
         output.
@@ -81,7 +81,8 @@ class Pipes:
         if not (source.startswith("pipe:") and source in self._outputs):
             return False
         if (name := program_name(process)) in _SHELLS:
-            # A `while read` loop has a handler for SIGINT even without a trap.
+            # A shell can be a filter too, as in a `while read` loop. Disregard its SIGINT handler,
+            # which exists even without a trap.
             return number == signal.SIGINT or not traps.has_trap(process, number)
         return name in _FILTERS or not catches(process, number)
 
@@ -96,7 +97,7 @@ def is_busy_shell(process: Process) -> bool:
 
 
 def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:
-    """Look through the shells and wrappers from `root` down."""
+    """Find the programs to signal, descending from `root` through shells and wrappers."""
     found, pending = Recipients([], [], []), [root]
     while pending:
         process = pending.pop()
@@ -124,10 +125,10 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
 
 
 def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> list[Process]:
-    """Return the processes that get a signal which is not meant to stop the task.
+    """Return the processes that should get a notification signal, such as SIGHUP for a reload.
 
-    Most signals end a process that has no handler. Such a process is therefore left out if another
-    process has a handler, even one deeper in the process tree.
+    Most signals kill a process that has no handler. Processes without a handler are therefore
+    skipped if any process has a handler, even one deeper in the process tree.
     """
     found = recipients_of(table, root, number, pipes)
     listeners = [each.process for each in found.shells if each.has_trap]
@@ -141,22 +142,23 @@ def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) 
 
 
 def handles(process: Process, number: int) -> bool:
-    """Return whether a signal would neither end a process nor be lost on it."""
+    """Return whether a process has a handler for a signal, or is waiting to receive it."""
     if catches(process, number):
         return True
-    # Shells and C libraries also block all signals for the moment of a fork.
+    # A blocked signal alone does not prove that the process waits for it, because shells and C
+    # libraries briefly block all signals during a fork.
     return awaits(process, number) and program_name(process) not in _SHELLS and is_asleep(process)
 
 
 def _is_background(command: Process, shell: Process) -> bool:
     """Return whether a shell has started a command with `&`.
 
-    POSIX has such a command ignore SIGINT and SIGQUIT, and read from a newly opened /dev/null. The
-    stdin test is used only for a command that sets up both signals itself.
+    POSIX requires a background command to ignore SIGINT and SIGQUIT, and read from a newly opened
+    /dev/null. If the command installs its own handlers for both signals, only its stdin can tell.
     """
     name, numbers = program_name(command), (signal.SIGINT, signal.SIGQUIT)
     if name in _SHELLS:
-        # Some shells always ignore SIGQUIT.
+        # Test only SIGINT, because some shells ignore SIGQUIT even in the foreground.
         return ignores(command, signal.SIGINT)
     if name not in _WRAPPERS and not all(catches(command, each) for each in numbers):
         return any(ignores(command, each) for each in numbers)

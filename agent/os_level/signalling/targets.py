@@ -1,4 +1,4 @@
-"""The processes of a task, without those that mesos-py put around them."""
+"""Find and signal a task's own processes, excluding its init process and output relay."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _CHILDREN: Final = "/proc/thread-self/children"
 
 
 class Target(NamedTuple):
-    """A container. `pid` and `ticks` identify the process that the agent or dockerd started."""
+    """A container to signal.
+
+    `pid` and the start time `ticks` identify the process that the agent or dockerd started.
+    """
 
     container_id: str
     pid: int
@@ -41,13 +44,14 @@ class TaskProcesses(NamedTuple):
 
 
 def processes_of(table: ProcessTable, target: Target, known: Mapping[int, int]) -> TaskProcesses:
-    """Find a task's processes. `known` has the start times of those found before, by pid."""
+    """Find a task's processes. `known` maps previously found pids to their start times."""
     first = table.get(target.pid, target.ticks)
     if target.has_init:
         chain = [] if first is None else [first, *table.descendants(first)]
         if (init := next(filter(is_init, chain), None)) is None:
             return TaskProcesses(None, [])
-        # Commands of `exec` and checks are in the namespace too, but not below the init.
+        # Take only the init's descendants. This excludes `exec` commands and checks, which share
+        # the PID namespace.
         members = list(filter(is_alive, table.descendants(init)))
         return TaskProcesses(_oldest_child(table, init), members, init)
     seeds = {**known, **_group_members(table, target), target.pid: target.ticks}
@@ -63,7 +67,10 @@ def _oldest_child(table: ProcessTable, parent: Process) -> Process | None:
 
 
 def _group_members(table: ProcessTable, target: Target) -> dict[int, int]:
-    """Return the orphans of a task of the default executor, which has no session of its own."""
+    """Return the start times, by pid, of the orphans in a task's process group.
+
+    A task of the default executor has no session of its own by which to find them.
+    """
     found = {}
     for each in table.children(os.getpid()):
         with contextlib.suppress(ProcessLookupError):
@@ -73,7 +80,7 @@ def _group_members(table: ProcessTable, target: Target) -> dict[int, int]:
 
 
 def send_quietly(process: Process, number: int) -> None:
-    """Signal a process, unless it has exited or has changed to a user that is out of reach."""
+    """Signal a process, and ignore the error if it has exited or permission is denied."""
     with contextlib.suppress(PermissionError):
         send(process, number)
 
@@ -85,8 +92,9 @@ def notify(target: Target, number: int) -> None:
 
 
 def notify_if_handled(target: Target, number: int) -> bool:
-    """Act like `notify` if the program handles the signal, and return whether it does. Blocks."""
-    # Reading only the task's own tree is much faster on a full host.
+    """Signal a task's program only if it handles the signal. Return True if sent. Blocks."""
+    # Read only the task's process tree if the kernel supports that, which is much faster on a busy
+    # host.
     table = ProcessTable(target.pid if os.access(_CHILDREN, os.F_OK) else None)
     ready = [each for each in _listeners(table, target, number) if handles(each, number)]
     for each in ready:

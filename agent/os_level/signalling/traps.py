@@ -1,7 +1,7 @@
 """Whether a shell script has set a trap for a signal.
 
-Usually the shell then has a handler for the signal, and otherwise none. In three cases a shell has
-a handler without a trap of the user's, and only the text of the script can tell:
+Usually a shell has a signal handler only if the script has set a trap. In three cases the handler
+exists anyway, so the script's text must be searched:
 
 - The command of a task in an image starts with `TERM_TRAP`.
 - bash always handles SIGINT.
@@ -21,11 +21,12 @@ from agent.os_level.signalling.process_facts import catches, program_name, read
 from agent.os_level.stopping import Process
 
 # The prefix of shell commands in images. When the whole process group gets SIGTERM, the trap makes
-# the shell wait for its children. Status 0 becomes 128 + SIGTERM: the script was cut short.
+# the shell wait for its children. Exit status 0 is replaced by 128 + SIGTERM, to show that the
+# script was cut short.
 TERM_TRAP: Final = "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; "
 
 _SETS_TERM_TRAP: Final = re.compile(rb"\btrap\b[^;\n]{0,200}(TERM|\b15\b)", re.IGNORECASE)
-# Quoted text and subshells, whose traps are not those of the shell.
+# Matches quoted text and subshells, where a `trap` does not apply to the outer shell.
 _NESTED: Final = re.compile(rb"'[^']*'|\"[^\"]*\"|\([^()]*\)")
 _MAX_SCRIPT_BYTES: Final = 65536
 # The descriptor from which bash reads a script file.
@@ -33,7 +34,7 @@ _BASH_SCRIPT_FD: Final = 255
 
 
 def has_trap(shell: Process, number: int) -> bool:
-    """Return whether a shell will run the user's commands on a signal."""
+    """Return whether the user's script has set a trap for the signal `number`."""
     if not catches(shell, number):
         return False
     command_line = read(shell, "cmdline")[:_MAX_SCRIPT_BYTES]
@@ -52,7 +53,7 @@ def has_trap(shell: Process, number: int) -> bool:
 
 
 def _names_signal(script: bytes, number: int) -> bool:
-    """Return whether a script has the signal's name anywhere, or its number beside a trap."""
+    """Return whether a script mentions the signal by name, or by number in a `trap` command."""
     name = next((each.name[3:] for each in signal.Signals if each == number), "RTMIN")
     pattern = rf"\b(SIG)?{name}\b|\btrap\b[^\n]{{0,200}} {number}\b(?!>)"
     return bool(re.search(pattern.encode(), script, re.IGNORECASE))
@@ -61,7 +62,8 @@ def _names_signal(script: bytes, number: int) -> bool:
 def _script_file(shell: Process) -> bytes:
     """Return the start of bash's script, or b"" if that is not a readable regular file."""
     with contextlib.suppress(OSError):
-        # The task controls the descriptor, and opening a device or a pipe could have effects.
+        # Use O_PATH to check the file type first. The task controls this descriptor, and opening a
+        # device or pipe could have side effects.
         handle = os.open(f"/proc/{shell.pid}/fd/{_BASH_SCRIPT_FD}", os.O_PATH | os.O_CLOEXEC)
         try:
             found = os.fstat(handle)

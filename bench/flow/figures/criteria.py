@@ -1,4 +1,4 @@
-"""The published values, and how each measurement compares."""
+"""Compare the measurements with the values published in the Firmament paper."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ VERDICTS: Final = ("bound holds", "reproduced", "better", "worse", "not comparab
 
 
 class Check(NamedTuple):
-    """One measurement beside the paper's number or range in the same unit, if there is one.
+    """A measurement, and the corresponding value or range from the Firmament paper, if any.
 
     `claim` is "bound" if the paper states only a limit, such as "under 1 s". It is "not comparable"
     if the paper measured something else, and `remark` then gives the difference.
@@ -81,14 +81,17 @@ def half_full(details: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def p99_gains(run: dict[str, Any]) -> dict[str, float]:
-    """Return the p99 response time of each baseline that is not overloaded, relative to ours."""
+    """Return each baseline's p99 response time relative to the network-aware policy's.
+
+    Overloaded baselines are omitted.
+    """
     p99_s = {name: values[99] for name, values in run["response_s"].items()}
     ours_s = p99_s.pop("network-aware")
     return {name: value / ours_s for name, value in p99_s.items() if name not in run["overloaded"]}
 
 
 def locality(found: dict[str, Any]) -> Iterator[Check]:
-    """Report figure 15's locality, also as a share of the most that the workload allows."""
+    """Yield the data locality for the paper's figure 15, absolute and relative to the maximum."""
     remark = f"the workload allows at most {found['best']:.1f}%"
     for each in found["sweep"]:
         if published := _PUBLISHED_LOCALITY.get(each["threshold"]):
@@ -134,7 +137,8 @@ def _latency(details: dict[str, Any]) -> Iterator[Check]:
     yield Check("16", "recovery", [overload["recovery_rounds"]], "rounds", remark=remark)
     for each in details["short_tasks"]:
         subject = f"breaking point, {each['machines']:,} machines"
-        # The longest tested duration is far above the published one.
+        # If no tested task duration gave ideal response times, report the longest duration as a
+        # lower bound. It is far above the published value.
         ideal_s, remark = (
             each["ideal_s"] or each["points"][0][0],
             "" if each["ideal_s"] else "or more",

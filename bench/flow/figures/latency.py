@@ -23,7 +23,8 @@ from frameworks.flow.core.policies.spread import Spread
 BURST: Final = 0.08
 SHORT_LOAD: Final = 0.8
 SHORT_JOB_TASKS: Final = 10
-# The durations 3.5 and 0.27 distinguish matching a published result from beating it.
+# The task durations to test. 3.5 and 0.27 lie just below the published results, to show whether
+# those results are matched or beaten.
 DURATIONS_S: Final = (40, 20, 10, 5, 3.5, 2, 1, 0.5, 0.375, 0.27, 0.2, 0.1, 0.05, 0.02, 0.005)
 # A response time up to this multiple of the task duration counts as ideal.
 IDEAL: Final = 1.1

@@ -206,8 +206,8 @@ def simulate(
 def is_overloaded(links: Sequence[Link], seconds: float) -> bool:
     """Return whether the machines with the least free bandwidth got more work than they can do.
 
-    On such a machine only the slot count limits the backlog, so the test is whether more than half
-    of the slots are in use on average.
+    Tasks pile up on an overloaded machine until its slots are full. The machines therefore count as
+    overloaded if more than half of their slots are in use on average.
     """
     most_mbps = max(link.inbound_mbps for link in links)
     task_s = statistics.fmean(link.task_s for link in links if link.inbound_mbps == most_mbps)

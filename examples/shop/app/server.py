@@ -21,7 +21,7 @@ class Shop(BaseHTTPRequestHandler):
         self.query("insert into orders default values returning id")
 
     def query(self, sql: str) -> None:
-        # Calling psql spares the example a database driver.
+        # Call psql, so that the example does not depend on a database driver.
         argv = ["psql", "-XAtq", "-c", sql, Path("database-url").read_text().strip()]
         done = subprocess.run(argv, stdout=subprocess.PIPE, check=False)
         self.reply(

@@ -124,17 +124,22 @@ class FlowPlacement(SharedPlacement):
         return transaction
 
     def needs(self) -> list[Need]:
-        """Return the job's demand, without the agents that bandwidth or the policy rules out."""
+        """Return the job's demand, avoiding agents that lack bandwidth or fail the policy."""
         planner, machines = self._planner, self._planner.machines
         if not len(rows := np.flatnonzero(planner.tasks.state != UNUSED)):
             return []
         closed = machines.usable & ~open_nodes(planner, int(rows[0]), time.monotonic())
         avoid = {machines.agents[node].id for node in np.flatnonzero(closed).tolist()}
-        # The job adds the agents that each retry avoids.
+        # Leave out the agents that only this retry avoids, because `Job.needs` adds them for each
+        # retry separately.
         return self._job.needs(avoid=avoid - planner.tasks.avoided.get(int(rows[0]), NO_AGENTS))
 
     def _update_table(self, limit: int, now_s: float) -> None:
-        """Mirror the live instances, and up to `limit` queued ones of each group."""
+        """Update the planner's task table with the job's live and queued instances.
+
+        Queued instances are grouped by the agents that they avoid, and at most `limit` of each
+        group are added.
+        """
         job, table = self._job, self._planner.tasks
         for task_id in [each for each in self._rows if not job.is_live(each)]:
             table.remove(self._rows.pop(task_id))

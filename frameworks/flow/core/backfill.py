@@ -1,4 +1,4 @@
-"""Choose where to hold resources for large work, and compute when it can start.
+"""Choose where to reserve resources for large waiting tasks, and compute when they can start.
 
 This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). Amounts are scalars in
 thousandths.
@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 
 class Machine(NamedTuple):
-    """An agent on which the work could run.
+    """An agent on which the waiting tasks could run.
 
     Attributes:
-        releases: The end times and sizes of the tasks that the work may wait for. An unknown end is
-            infinity.
-        running: The units that already run here, which count against `per_agent`.
+        releases: The end time and resources of each running task whose exit can be awaited. An
+            unknown end time is infinity.
+        running: How many of the job's tasks already run here. They count against `per_agent`.
     """
 
     agent_id: str
@@ -29,9 +29,10 @@ class Machine(NamedTuple):
 
 
 class HoldPlan(NamedTuple):
-    """The units to hold on each agent, and the latest time at which all of them are free.
+    """The number of tasks to reserve resources for on each agent, and when all can start.
 
-    `start_s` is -inf if they are free now, and infinity if a task without a known end must finish.
+    `start_s` is -inf if the resources are free now, and infinity if a task without a known end must
+    finish first.
     """
 
     counts: Mapping[str, int]
@@ -41,10 +42,11 @@ class HoldPlan(NamedTuple):
 def plan_hold(
     machines: Iterable[Machine], each: Mapping[str, int], count: int, per_agent: int = 0
 ) -> HoldPlan | None:
-    """Choose the `count` places that are free soonest, or return None if there are too few.
+    """Choose the agents on which `count` tasks of size `each` can start soonest.
 
-    Among places with an unknown time, those that lack the least come first. Ties go to the earlier
-    machine, so list those of the previous plan first.
+    Returns None if the tasks can never all fit. Where start times are unknown, the agent that lacks
+    the fewest resources wins. Ties go to the earlier entry in `machines`, so list the previous
+    plan's machines first.
     """
     places = (
         (ready_s, missing, number, machine.agent_id)
@@ -60,7 +62,10 @@ def plan_hold(
 
 
 def _places(machine: Machine, each: Mapping[str, int], most: int) -> Iterator[tuple[float, float]]:
-    """Yield when each further unit fits on a machine, and how many units it lacks now."""
+    """Yield (start time, shortfall) for 1 to `most` tasks of size `each` on a machine.
+
+    The shortfall is the amount that is missing now, measured in tasks.
+    """
     available = {name: machine.free.get(name, 0) for name in each}
     releases = iter(sorted(machine.releases, key=lambda release: release[0]))
     ready_s = -math.inf

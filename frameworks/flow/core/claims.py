@@ -71,7 +71,7 @@ def add_claims(commit: Commit, template: bytes, job: JobSpec, launches: Iterable
 def use_reservations(
     transaction: Transaction, agent_ids: Iterable[str], others: Iterable[Mapping[str, Resources]]
 ) -> dict[str, Resources]:
-    """Rewrite a transaction's claims to use the role's reserved resources first.
+    """Rewrite the tasks in a transaction to use the role's reserved resources first.
 
     Return the claimed resources of each agent that has reservations. `others` holds this function's
     results for the pending commits, which the cell state may not show yet.
@@ -87,7 +87,8 @@ def use_reservations(
     for task in (claim.task for claim in transaction.message.claims):
         if (agent_id := task.agent_id.value) not in free:
             continue
-        # If the task no longer fits, leave its claim as it is. The master will report a conflict.
+        # If the task no longer fits, leave its resources unchanged. The master will report a
+        # conflict.
         if exact := take_any(free[agent_id], Resources.from_proto("resources", task.resources)):
             del task.resources[:]
             task.resources.extend(exact.to_proto())

@@ -47,10 +47,11 @@ def fix_launch_costs(policy: Policy, tasks: TaskTable, rows: Ints) -> None:
 
 
 def record_passed(policy: Policy, tasks: TaskTable, placed: Ints, left: Ints, now_s: float) -> None:
-    """Raise the value of the `placed` tasks to that of the best waiting task of equal priority.
+    """Protect newly `placed` tasks from preemption by the waiting tasks that they overtook.
 
-    Fair shares and holds let a task overtake the older tasks in `left`. Without this adjustment, an
-    older task would preempt the placed task in the next round.
+    Fair sharing or a `Hold` can start a task before the older tasks in `left`. An older task would
+    then preempt it in the next round. To prevent that, each placed task is valued as highly as the
+    best waiting task of equal priority.
     """
     best = np.zeros(tasks.priority.max(initial=0) + 1, np.int64)
     value = wait_costs(policy, tasks, left, now_s) - tasks.least_cost[left]

@@ -1,4 +1,4 @@
-"""Build the needs that the queue declares: running tasks first, and then waiting tasks."""
+"""Build the resource demand (`Need` objects) that the flow queue declares to the master."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ MAX_ENDED: Final = 100
 
 
 class Pace:
-    """A rate limiter for declaring needs.
+    """Limits how often the queue declares its demand to the master.
 
-    Needs include running tasks. When a task ends, the master sees unmet demand and tries to free
-    resources for it until the next declaration. Needs are therefore declared early if many tasks
+    The demand includes running tasks. When a task ends, the master sees unmet demand and tries to
+    free resources until the next declaration. The demand is therefore declared early if many tasks
     have ended.
     """
 
@@ -36,7 +36,7 @@ class Pace:
         self._ended = 0
 
     def take_turn(self, now_s: float, ended: int) -> bool:
-        """Count newly ended tasks, and return whether to declare the needs now."""
+        """Count newly ended tasks, and return whether to declare the demand now."""
         self._ended += ended
         if now_s < self._due_s and self._ended < MAX_ENDED:
             return False
@@ -50,7 +50,7 @@ def needs_of(planner: Planner, now_s: float) -> list[Need]:
 
 
 def open_nodes(planner: Planner, row: int, now_s: float) -> Bools:
-    """Return the machines on which a task would start if its resources were freed there."""
+    """Return a mask of the machines on which a task could start, given enough free resources."""
     tasks = planner.tasks
     nodes = reachable(planner.machines, tasks, row)
     if rate := tasks.needs()[tasks.shape[row], BANDWIDTH_COLUMN]:
@@ -60,7 +60,8 @@ def open_nodes(planner: Planner, row: int, now_s: float) -> Bools:
 
 def _running(planner: Planner) -> Counter[Running]:
     tasks, agents = planner.tasks, planner.machines.agents
-    # A task that already has a target, as in a migration, needs no room from the master.
+    # Count a waiting task as running if it already has a target machine, as in a migration. The
+    # master need not free resources for such a task.
     machine = np.where(tasks.state == WAITING, tasks.target, tasks.machine)
     rows = np.flatnonzero((tasks.state >= WAITING) & (tasks.state < STOPPING) & (machine > 0))
     node = machine[rows] * (tasks.max_saving[rows] == MAX_COST)
@@ -75,7 +76,8 @@ def _running(planner: Planner) -> Counter[Running]:
 
 def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
     tasks, machines, hold = planner.tasks, planner.machines, planner.holds.current
-    # A task that the master has just refused keeps its need, or it would lose its place in line.
+    # Keep declaring a task whose launch the master has just refused. Otherwise, the task would lose
+    # its place in the master's queue.
     ready = (tasks.state == WAITING) & (tasks.not_before_s <= now_s + REJECTED_S)
     groups = _groups(
         tasks, np.flatnonzero(ready & (tasks.target == 0) & (tasks.arc_count != STALE))
@@ -107,8 +109,8 @@ def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
 
 
 def _groups(tasks: TaskTable, rows: Ints) -> list[tuple[int, int]]:
-    """Return one row and the count of each set of interchangeable tasks, oldest first."""
-    # A policy can tie each task of a job to other machines.
+    """Group interchangeable tasks. Return (one task's row, count) per group, oldest first."""
+    # A job's tasks are not interchangeable if the policy restricts each task to different machines.
     own_arcs = (tasks.max_saving[rows] == MAX_COST) & ~tasks.pinned[rows]
     if tasks.avoided:
         own_arcs |= np.isin(rows, list(tasks.avoided))

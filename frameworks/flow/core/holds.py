@@ -1,7 +1,8 @@
-"""Hold one machine's freed resources for the most entitled task that a round has left waiting.
+"""Reserve the resources that become free on one machine for the top-ranked waiting task.
 
-Without a hold, smaller tasks take each freed piece, and a large task never fits. Tasks whose time
-limit ends before the large one can start may backfill the hold.
+Such a reservation is called a hold. Without it, smaller tasks would take resources as soon as they
+are freed, and a large task would never fit. A task may still use the held resources (backfill) if
+its time limit ends before the large task can start.
 """
 
 from __future__ import annotations
@@ -22,22 +23,24 @@ from frameworks.flow.core.preferences import reachable
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import WAITING, TaskTable
 
-# How long a hold may keep resources idle while no more are freed on its machine. If the same
-# machine is held again, the limit is the task's waiting time, so that the hold outlasts long tasks.
+# A `Hold` is abandoned if it keeps other tasks out this long while no more resources become free. A
+# repeated hold on the same machine may last as long as its task has waited, so that the hold
+# eventually outlasts long tasks.
 PATIENCE_S: Final = 30.0
-# The number of the most promising machines that are compared task by task.
+# How many of the most promising machines get an exact start time estimate from their running tasks.
 _CANDIDATES: Final = 8
 
 
 @dataclass
 class Hold:
-    """The resources of one machine that are kept for one waiting task.
+    """The resources of one machine that are reserved for one waiting task.
 
     Attributes:
         start_s: When the task will fit, or infinity if that depends on a task without a time limit.
-        filled: The largest fraction of the task's needs that has been free.
+        filled: The largest fraction of the task's required resources that has been free so far.
         idle_since_s: Since when the hold has kept other tasks out without `filled` growing.
-        new: Whether the task got the hold in this round, in which tasks of its priority still pass.
+        new: Whether the hold began in this round. If so, tasks of equal priority may still use the
+            resources.
     """
 
     row: int
@@ -51,14 +54,14 @@ class Hold:
 
 
 class Holds:
-    """The current hold, and the machines on which holding was futile."""
+    """Manages the current `Hold`, and remembers the machines on which a hold was abandoned."""
 
     def __init__(self, policy: Policy, machines: Machines, tasks: TaskTable) -> None:
         self._policy, self._machines, self._tasks = policy, machines, tasks
         self.clear()
 
     def clear(self) -> None:
-        """Forget everything, because no task waits or the nodes have been numbered again."""
+        """Reset all state. Call this when no task is waiting or the nodes are renumbered."""
         self._hold: Hold | None = None
         # For each node: when a hold was abandoned there (or 0), and the resources that other
         # frameworks held there at that time.
@@ -67,14 +70,14 @@ class Holds:
 
     @property
     def current(self) -> Hold | None:
-        """The hold, unless its task has stopped waiting."""
+        """The current `Hold`, or None if there is none or its task is no longer waiting."""
         hold, tasks = self._hold, self._tasks
         if hold is None or tasks.serial[hold.row] != hold.serial:
             return None
         return hold if tasks.state[hold.row] == WAITING and not tasks.target[hold.row] else None
 
     def choose(self, left: Ints, chosen: Decisions, room: Ints, now_s: float) -> Hold | None:
-        """Choose which waiting task in `left` gets the hold, and on which machine.
+        """Choose which waiting task in `left` gets resources reserved, and on which machine.
 
         `room` has the free resources from before the placements in `chosen`.
         """
@@ -86,8 +89,8 @@ class Holds:
         rank = costs.wait_costs(self._policy, tasks, left, now_s) - tasks.worst_cost[left]
         rank = ints(rank - tasks.share_discount[left])
         if previous is not None:
-            # Keep the hold with its task. Otherwise the jobs whose tasks leave the held machine
-            # would gain rank and take the hold.
+            # Rank the task that has the `Hold` first within its priority. Otherwise, a job whose
+            # tasks exit from the held machine would gain rank and take over the hold.
             peers = tasks.priority[left] == tasks.priority[previous.row]
             rank[left == previous.row] = rank[peers].max(initial=0) + 1
         while len(left):
@@ -106,19 +109,23 @@ class Holds:
         return self._hold
 
     def admits(self, hold: Hold, rows: Ints, now_s: float) -> Bools:
-        """Return which waiting tasks may use the held resources."""
+        """Return a mask of the tasks in `rows` that may use the resources reserved by `hold`."""
         ends_s = now_s + self._tasks.limit_s[rows]
         backfills = (ends_s <= hold.start_s) & (ends_s < math.inf)
         admitted: Bools = self._outranks(hold, rows) | backfills
         return admitted
 
     def keeps(self, hold: Hold, left: Ints, room: Ints, now_s: float, *, wanted: bool) -> bool:
-        """Record whether other tasks `wanted` the held resources, and give up a futile hold."""
+        """Return whether to keep `hold`, and abandon it if it has made no progress for too long.
+
+        `wanted` is whether other tasks would have used the reserved resources in this round.
+        """
         tasks, total = self._tasks, self._machines.total[hold.node]
         own = self._used(tasks.machine == hold.node)[hold.node]
         foreign = (total - room[hold.node] - own).clip(0)
-        # The task fits only if other frameworks leave. The master may refuse to revoke for it, but
-        # agree for the tasks that the hold excludes, so count those tasks as wanting the machine.
+        # The hold's task fits only if other frameworks' tasks leave. The master may refuse to
+        # preempt for this task, yet agree to preempt for the tasks that the hold keeps out. Count
+        # those excluded tasks as wanting the machine, so that the hold can time out.
         if (total - foreign < tasks.needs()[tasks.shape[hold.row]]).any():
             wanted = wanted or not self.admits(hold, left, now_s).all()
         hold.idle_since_s = min(hold.idle_since_s, now_s) if wanted else math.inf
@@ -128,8 +135,8 @@ class Holds:
         return False
 
     def _outranks(self, hold: Hold, rows: Ints) -> Bools:
-        # Tasks of the holder's shape may pass, because the round has already ranked them against
-        # it.
+        # Tasks of the same size as the hold's task may use the reserved resources, because the
+        # solver has already ranked them against that task.
         tasks = self._tasks
         least = tasks.priority[hold.row] + (not hold.new)
         found: Bools = (tasks.priority[rows] >= least) | (
@@ -144,7 +151,7 @@ class Holds:
         return bool((same | sibling).any())
 
     def _locate(self, hold: Hold, chosen: Decisions, room: Ints, now_s: float) -> bool:
-        """Move the hold to the machine where its task fits soonest. Return False if none will."""
+        """Move `hold` to the machine where its task fits soonest. Return False if none fits."""
         machines, tasks = self._machines, self._tasks
         needs = tasks.needs()[tasks.shape[hold.row]]
         columns = np.flatnonzero(needs)
@@ -186,7 +193,10 @@ class Holds:
         return True
 
     def _capacity(self, room: Ints) -> Ints:
-        """Return each node's total resources, minus the tasks that outlasted an earlier hold."""
+        """Return the resources that a `Hold` can expect to become free on each node.
+
+        Tasks that outlasted an abandoned hold are assumed to keep running.
+        """
         tasks, total = self._tasks, self._machines.total
         if self._foreign.shape != total.shape:
             self._stalled_s = grown(self._stalled_s, len(total))

@@ -32,14 +32,14 @@ class Machines:
     """The machines and racks. Arrays are indexed by node, and amounts are in thousandths.
 
     Attributes:
-        names: The resource in each column of `total` and `free`, with the role's reservations.
+        names: The resource in each column of `total` and `free`, including reserved resources.
         parent: As in `Network`.
         usable: Whether the node is a machine that accepts tasks.
-        in_service: Whether it is usable, or may recover by itself.
+        in_service: Whether the machine is usable, or may recover by itself.
         due: Whether the machine has a maintenance window.
         agents: The latest state of each machine, even if its agent has been removed.
         present: The agents of the latest view.
-        labels: The name of each node for messages. A machine's is its host name.
+        labels: The name of each node for messages. For a machine, its host name.
         node_of: The node of each agent ID.
         without_images: The machines that cannot run images.
         layout: Increases when nodes are added or `without_images` changes.

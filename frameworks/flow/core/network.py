@@ -101,7 +101,7 @@ class Network:
         )
 
     def _row_arcs(self, usable: Bools) -> Arcs:
-        """Return the arcs that can carry flow in an optimum, with row numbers as tails."""
+        """Return the task arcs that an optimal flow may use. Each arc's tail is a row number."""
         home, supply, own = self.home, self.supply, np.arange(len(self.home))
         running = np.flatnonzero(home != SINK)
         positions = ranges(self.first_arc, self.arc_count)

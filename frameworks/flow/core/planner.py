@@ -1,4 +1,4 @@
-"""Run scheduling rounds, and keep resources for tasks until their predecessors have exited."""
+"""Run scheduling rounds, and reserve resources for tasks that wait for killed tasks to exit."""
 
 from __future__ import annotations
 
@@ -45,7 +45,8 @@ class Planner:
         self.tasks = TaskTable(self.machines)
         self.holds = Holds(policy, self.machines, self.tasks)
         self._avoided_until_s: Floats = np.zeros(0)
-        # The shortest time limit that the master has refused on each avoided node.
+        # For each machine that is being avoided, the shortest time limit of a task that the master
+        # refused there.
         self._refused_s: dict[int, float] = {}
         self._traffic = Traffic()
         # Whether the latest round had slots to spare, so that the next probably has too.
@@ -106,9 +107,10 @@ class Planner:
         reduce: bool = True,
         closed: int = 0,
     ) -> Decisions:
-        """Run a round without acting on it.
+        """Compute one scheduling round's decisions without applying them.
 
-        `reduce` leaves out tasks that provably stay. Nothing changes on the node `closed`.
+        If `reduce` is set, running tasks that provably would not move are left out of the flow
+        network. No task is placed on or removed from the machine `closed`.
         """
         tasks, machines = self.tasks, self.machines
         ready, movable = self._ready(now_s), self.movable() & (not pinned)
@@ -152,15 +154,19 @@ class Planner:
         return chosen
 
     def _place(self, rows: Ints, room: Ints, now_s: float, solve: Solve) -> Decisions:
-        """Place waiting tasks without moving running tasks, and deduct them from `room`."""
+        """Place waiting tasks on the free resources in `room`, and update `room`.
+
+        Running tasks are not moved.
+        """
         if not len(rows):
             return _NOTHING
         extra = Round(self.policy, self.machines, self.tasks, room, rows, ints(), now_s)
-        # Pass no key, so that the solver does not overwrite the main round's cached prices.
+        # Pass no cache key, so that the solver keeps the node prices that it cached for the main
+        # round.
         return extra.decide(lambda network, _: solve(network, None))
 
     def _after(self, room: Ints, chosen: Decisions) -> Ints:
-        """Return `room` minus the chosen placements.
+        """Return the free resources in `room` that remain after the `chosen` placements.
 
         Tasks that are being killed free nothing yet.
         """
@@ -170,7 +176,7 @@ class Planner:
     def _protect_hold(
         self, chosen: Decisions, now_s: float, solve: Solve, *, pinned: bool
     ) -> Decisions:
-        """Choose the hold, and redo the placements that would take its resources."""
+        """Reserve resources for a waiting task, and redo placements that would use them."""
         tasks, holds, waiting = self.tasks, self.holds, np.flatnonzero(self._ready(now_s))
         if not len(left := _without(waiting, chosen)):
             holds.clear()
@@ -187,7 +193,8 @@ class Planner:
         if not holds.keeps(hold, left, room, now_s, wanted=wanted) or not wanted:
             return chosen
         if (running & (arrives | (tasks.machine[chosen.rows] == node))).any():
-            # Preemptions and migrations depend on each other, so they cannot be undone singly.
+            # Preemptions and migrations depend on each other and cannot be undone one by one. Solve
+            # again without the held machine, unless a task of higher priority goes there.
             if (arrives & (tasks.priority[chosen.rows] > tasks.priority[hold.row])).any():
                 return chosen
             kept = self.decide(now_s, solve, pinned=pinned, closed=node)
@@ -195,7 +202,8 @@ class Planner:
         there = np.zeros_like(room)
         there[node] = room[node]
         kept = kept.plus(self._place(left[holds.admits(hold, left, now_s)], there, now_s, solve))
-        # The tasks that were turned away may fit elsewhere, or beside the held resources.
+        # The tasks that lost their placement may fit on other machines, or in the unreserved part
+        # of the held machine.
         room[node] = there[node] if hold.row in kept.rows else (there[node] - needs).clip(0)
         for among in (~self.machines.due, self.machines.due):
             if among.any():
@@ -204,7 +212,11 @@ class Planner:
         return kept
 
     def _backfill_avoided(self, chosen: Decisions, now_s: float, solve: Solve) -> Decisions:
-        """Try shorter tasks where the master may be holding resources for another framework."""
+        """Place short tasks on the machines where the master recently refused longer tasks.
+
+        The master may be reserving those machines for another framework, and still accept a task
+        that ends in time.
+        """
         until_s = self._avoided_until_s
         self._refused_s = {n: s for n, s in self._refused_s.items() if until_s[n] > now_s}
         short = self.tasks.limit_s < min(self._refused_s.values(), default=0.0)
@@ -284,7 +296,10 @@ class Planner:
         return ints(self.machines.total[:, BANDWIDTH_COLUMN] - self._link_use(now_s))
 
     def room(self, now_s: float, *, avoided: bool = False) -> Ints:
-        """Return the resources of each node that are neither in use, assigned nor avoided."""
+        """Return each node's free resources, minus those set aside for upcoming launches.
+
+        Machines passed to `avoid` count as full, unless `avoided` is set.
+        """
         tasks = self.tasks
         room = self._unclaimed()
         room[:, BANDWIDTH_COLUMN] = self.link_room(now_s)
@@ -292,7 +307,8 @@ class Planner:
         room -= sum_by(tasks.target[held], tasks.needs()[tasks.shape[held]], len(room))
         if not avoided:
             room[np.flatnonzero(self._avoided_until_s > now_s)] = 0
-        # Use column-major order, because the fit of each task shape is computed column by column.
+        # Use column-major order, because the test of whether a task fits reads one resource column
+        # at a time.
         return np.asfortranarray(room.clip(0))
 
     def _unclaimed(self) -> Ints:

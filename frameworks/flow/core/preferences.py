@@ -40,7 +40,7 @@ def compute_arcs(
 
 
 def reachable(machines: Machines, tasks: TaskTable, row: int) -> Bools:
-    """Return the usable machines to which a task's arcs lead."""
+    """Return a mask of the usable machines that a task can reach in the flow network."""
     first, heads = tasks.first_arc[row], np.zeros(len(machines.parent), bool)
     heads[tasks.heads[first : first + max(0, tasks.arc_count[row])]] = True
     nodes: Bools = machines.usable & (heads | heads[machines.parent] | heads[CLUSTER])
@@ -48,7 +48,7 @@ def reachable(machines: Machines, tasks: TaskTable, row: int) -> Bools:
 
 
 def avoided_agents(machines: Machines, tasks: TaskTable, row: int) -> list[CellAgent]:
-    """Return the usable agents to which a retry has no arcs because of earlier failures."""
+    """Return the usable agents that a retried task avoids because of earlier failures."""
     closed = machines.usable & ~reachable(machines, tasks, row)
     nodes = sorted(machines.node_of.get(each, 0) for each in tasks.avoided.get(row, ()))
     return [machines.agents[node] for node in nodes if closed[node]]
@@ -59,7 +59,8 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
     demands = list({id(demand): demand for demand in of_row}.values())
     position = {id(demand): number for number, demand in enumerate(demands)}
     group = ints([position[id(demand)] for demand in of_row])
-    # Retries get a copy of their demand for each set of avoided agents.
+    # Retried tasks need their own arcs, so copy their `Demand` once for each distinct set of
+    # avoided agents.
     copies: dict[tuple[int, frozenset[str]], int] = {}
     retry_rows: dict[int, int] = {}
     for index, row in enumerate(rows.tolist() if tasks.avoided else ()):
@@ -103,12 +104,15 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
 def _avoid(
     arcs: Preferences, rows: dict[int, int], machines: Machines, tasks: TaskTable
 ) -> Preferences:
-    """Route the arcs of retries around their avoided agents. `rows` has one task per demand."""
+    """Replace the arcs of retried tasks with arcs that do not reach their avoided agents.
+
+    `rows` maps the index of each affected `Demand` to one of its tasks.
+    """
     parts, kept = [], np.ones(len(arcs.demand), bool)
     for demand, row in rows.items():
         avoided = ints([machines.node_of[a] for a in tasks.avoided[row] if a in machines.node_of])
         detour, allowed = _detour(arcs, demand, avoided, machines.parent)
-        # Use the detour only if it still reaches a machine that is large enough for the task.
+        # Use the new arcs only if they still reach a machine that is large enough for the task.
         totals = machines.total[allowed & machines.usable]
         if fitting(totals, tasks.needs()[tasks.shape[row]]).any():
             parts.append(detour)
@@ -117,7 +121,7 @@ def _avoid(
 
 
 def _require_images(arcs: Preferences, demands: list[Demand], machines: Machines) -> Preferences:
-    """Route the arcs of jobs with an image around the machines that cannot run images."""
+    """Change the arcs of jobs with an image, so that they reach only machines that run images."""
     with_image = [number for number, each in enumerate(demands) if each.job.image]
     if not with_image:
         return arcs
@@ -129,7 +133,10 @@ def _require_images(arcs: Preferences, demands: list[Demand], machines: Machines
 def _detour(
     arcs: Preferences, demand: int, avoided: Ints, parent: Ints
 ) -> tuple[Preferences, Bools]:
-    """Return arcs for one demand that lead to no avoided machine, and the nodes that they reach."""
+    """Rewrite one `Demand`'s arcs to bypass the `avoided` machines.
+
+    Returns the new arcs and a mask of the nodes that they reach.
+    """
     own = arcs.demand == demand
     direct = np.full(len(parent), MAX_COST)
     np.minimum.at(direct, arcs.node[own], arcs.cost[own])
@@ -137,7 +144,8 @@ def _detour(
     closed = np.zeros(len(parent), bool)
     closed[avoided] = closed[parent[avoided]] = closed[CLUSTER] = True
     allowed = ~closed & (cost < MAX_COST)
-    # An arc to a closed rack or to the cluster becomes one to each open child.
+    # Replace an arc to the cluster, or to a rack with an avoided machine, with arcs to each allowed
+    # child node.
     nodes = np.flatnonzero(allowed & (closed[parent] | (direct < MAX_COST)))
     return Preferences(np.full(len(nodes), demand), nodes, cost[nodes]), allowed
 

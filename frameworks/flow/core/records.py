@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from frameworks.flow.core.jobs import JobSpec
 
-# The start of the note of a task that ended because its job was killed.
+# The prefix of a task's `note` if the task ended because its job was killed.
 KILLED: Final = "killed"
 
 

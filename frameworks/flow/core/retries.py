@@ -17,13 +17,14 @@ from mesos_py.scheduler.avoidance import REVIEW_S, Avoidance
 @dataclass(slots=True)
 class _Failures:
     avoidance: Avoidance = field(default_factory=Avoidance)
-    # When to review all of the job's retries next. The tasks in `recent` are reviewed sooner.
+    # When to next recompute the agents that the job's retries avoid. The tasks in `recent` are
+    # updated sooner.
     review_s: float = -math.inf
     recent: list[Task] = field(default_factory=list)
 
 
 class Retries:
-    """The unfinished jobs that have had failures. This state is not stored."""
+    """Tracks the agents on which each unfinished job has failed. This state is only in memory."""
 
     def __init__(self, planner: Planner) -> None:
         self._machines, self._table = planner.machines, planner.tasks
@@ -39,7 +40,7 @@ class Retries:
         failures.recent.append(task)
 
     def succeeded(self, task: Task) -> None:
-        """Record a success, before the task leaves the table."""
+        """Record a task's success. Call this before the task is removed from the `TaskTable`."""
         if (failures := self._jobs.get(task.job)) is not None:
             failures.avoidance.succeeded(task.index, self._table.agent_ids[task.row])
 
@@ -66,8 +67,9 @@ class Retries:
         suitable = {machines.agents[node].id for node in nodes.tolist()}
         occupied = {table.agent_ids[task.row] for task in tasks}
         for task in waiting:
-            # Until one of the job's tasks has ended, they may all be servers that never exit. As in
-            # `mesos-py run`, only the last retry then waits indefinitely for their agents.
+            # Decide whether the retry may wait indefinitely for agents that the job's other tasks
+            # occupy. If no task has ended yet, those tasks may be servers that never exit, so only
+            # the last retry waits. `mesos-py run` has the same rule.
             patient = task.attempt == job.spec.retries or job.unfinished < job.spec.instances
             busy = occupied if patient else ()
             table.avoid(task.row, avoidance.avoided(task.index, now_s, suitable, busy))

@@ -1,8 +1,8 @@
 """Fair sharing between jobs of equal priority, as a discount on the cost of waiting.
 
 The more resources a job would already hold when a task starts, the cheaper it is to leave that task
-waiting. Shares are rounded to levels that are 9% apart, so that the equal tasks of a large job
-still merge into few rows.
+waiting. Shares are rounded to levels that are 9% apart, so that the identical tasks of a large job
+still merge into a few nodes of the flow network.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _LEVELS_PER_DOUBLING: Final = 8
 def update_shares(
     policy: Policy, machines: Machines, tasks: TaskTable, room: Ints, waiting: Ints, now_s: float
 ) -> None:
-    """Set `share_discount` for the waiting tasks, and `share_offset`."""
+    """Compute the fair-share adjustments to the waiting tasks' costs.
+
+    The results are stored in `tasks.share_discount` and `tasks.share_offset`.
+    """
     tasks.share_discount[waiting], tasks.share_offset = 0, 0
     job, shape = tasks.job.take(waiting), tasks.shape.take(waiting)
     if not len(job) or job.min() == job.max():
@@ -44,9 +47,11 @@ def update_shares(
     size = _dominant_shares(machines, tasks)
     held = (launched[job] + sums_before(job, np.ones_like(job))) * size[shape] / size[shapes].min()
     level = ints(np.minimum(np.ceil(_LEVELS_PER_DOUBLING * np.log2(1 + held)), MAX_LEVEL))
-    # Once a job holds resources, a task's waiting time only breaks ties within a share level.
+    # Cap the effect of waiting time below one share level. Once a job holds resources, waiting time
+    # then only breaks ties between jobs with similar shares.
     excess = np.maximum(costs.age_costs(policy, tasks, rows, now_s) - (LEVEL_COST - 1), 0)
-    # Centering on the last task that gets a slot keeps the solver's prices valid between rounds.
+    # Express share levels relative to the last task that gets a slot. Costs then stay stable, so
+    # the solver can reuse its prices in the next round.
     rank = level - ints(tasks.priority[rows]) * (MAX_LEVEL + 1)
     last = min(max(int(free.sum()) for free in slots.values()), len(rows) - 1)
     cutoff = np.partition(rank, last)[last] % (MAX_LEVEL + 1)
@@ -56,27 +61,27 @@ def update_shares(
 
 
 def migration_penalty(tasks: TaskTable, waiting: Ints, rivals: Ints, free_slots: int) -> int:
-    """Return the extra cost of migrating a task of one shape while shares apply.
+    """Return the extra cost of migrating a running task while fair sharing is in effect.
 
-    Shares give free slots to tasks that gain nothing from locality there. Such tasks bid little for
-    a slot, so without a penalty, running tasks would be killed and moved there to gain a few
-    seconds.
+    Fair sharing gives free slots to tasks that gain no data locality there, which makes the slots
+    look cheap. Without a penalty, running tasks would be killed and moved to those slots to gain a
+    few seconds.
 
-    `waiting` has the tasks of the shape, and `rivals` has the tasks of other shapes that fit
-    somewhere.
+    `waiting` has the waiting tasks of the same size as the running task. `rivals` has the tasks of
+    other sizes that fit somewhere.
     """
     anywhere = tasks.max_saving.take(waiting) < MAX_COST
     spare = free_slots - np.count_nonzero(anywhere)
     if spare > np.count_nonzero(tasks.max_saving.take(rivals) < MAX_COST):
         return 0
     # A waiting task that needs specific machines could force a migration just because its job has a
-    # lower share. Allow that kill only if a slot might otherwise stay idle.
+    # lower share. Allow such a migration only if a slot might otherwise stay idle.
     tied = ~anywhere & (tasks.arc_count.take(waiting) > 0)
     return tasks.share_offset if spare <= 0 and tied.any() else LEVEL_COST
 
 
 def _dominant_shares(machines: Machines, tasks: TaskTable) -> Floats:
-    """Return the largest fraction of any resource of the cell that a task of each shape needs."""
+    """Return each task size's dominant share: its largest fraction of any cluster resource."""
     fractions = tasks.needs() / np.maximum(machines.usable @ machines.total.astype(float), 1)
     fractions[:, BANDWIDTH_COLUMN] = 0
     shares: Floats = fractions.max(axis=1)

@@ -20,32 +20,35 @@ STALE: Final = -1
 
 
 class TaskTable:
-    """One row per unfinished task. Rows are reused.
+    """The unfinished tasks, stored as arrays with one row per task. Rows are reused.
 
     Attributes:
-        shape: The position of the task's resource needs in `shapes`.
+        shape: The index of the task's resource requirements in `shapes`.
         serial: The order of submission.
-        job: A number that only the tasks of one job share.
-        pinned: Whether its job names `hosts`.
-        limit_s: Its time limit, or infinity.
+        job: A number that identifies the task's job.
+        pinned: Whether the task's job names `hosts`.
+        limit_s: The task's time limit, or infinity.
         machine: The node on which the task has been launched, or 0.
-        target: The node on which resources are held for its next launch, or 0.
-        held_until_s: When that hold expires.
+        target: The node on which resources are reserved for the task's next launch, or 0.
+        held_until_s: When the reservation on `target` expires.
         waited_s: The time spent waiting before `since_s`.
         since_s: When the task began to wait, or was launched.
-        not_before_s: The end of its backoff.
-        first_arc: The position of its arcs in `heads` and `costs`. Equal tasks share arcs.
-        least_cost: The cost of its cheapest arc, or `MAX_COST` if it has none.
-        worst_cost: The cost of its most expensive arc.
-        max_saving: How much less than its arc to the cluster any arc costs, or `MAX_COST`.
-        inertia: A lower bound on what it loses by leaving `machine`.
+        not_before_s: The end of the task's backoff.
+        first_arc: The index of the task's arcs in `heads` and `costs`. Equal tasks share arcs.
+        least_cost: The cost of the task's cheapest arc, or `MAX_COST` if it has none.
+        worst_cost: The cost of the task's most expensive arc.
+        max_saving: The most that any arc saves over the task's arc to the cluster node, or
+            `MAX_COST` if the task has no arc to that node.
+        inertia: A lower bound on the cost of moving the task off `machine`.
         arc_cost: The cost of the arc to `machine`.
-        wait_cost: The cost of leaving it unscheduled, as of its launch.
-        passed_value: The most that a slot was worth to a task of its priority that it overtook.
-        share_discount: How much its job's share lowered the cost of waiting in the latest round.
-        share_offset: What that round added to all costs of waiting, to keep them above any slot's.
+        wait_cost: The cost of leaving the task unscheduled, as of its launch.
+        passed_value: The highest value of a slot to any equal-priority task that this task
+            overtook. See `costs.record_passed`.
+        share_discount: How much fair sharing lowered the task's waiting cost in the latest round.
+        share_offset: The amount added to all waiting costs in the latest round, so that waiting
+            still costs more than any slot.
         agent_ids: The agent on which the task has been launched, or "".
-        avoided: The agents to which a retry has no arcs, for the rows that have any.
+        avoided: The agents that a retried task must not use, by row.
     """
 
     def __init__(self, machines: Machines) -> None:
@@ -152,7 +155,8 @@ class TaskTable:
         return cost
 
     def _next_job(self) -> int:
-        # Job numbers index arrays, so they must stay small.
+        # Renumber the live jobs from time to time, because job numbers index arrays and must stay
+        # small.
         if self._jobs > 1000 + 2 * len(self.state):
             live = np.flatnonzero(self.state != UNUSED)
             used, self.job[live] = np.unique(self.job[live], return_inverse=True)

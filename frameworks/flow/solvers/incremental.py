@@ -19,7 +19,8 @@ from frameworks.flow.solvers.subnetwork import CLOSED, COST, HEAD, TAIL
 
 _MIN_CANDIDATES: Final = 200
 _SAMPLE: Final = 16
-# Smaller differences come from locality, which the old prices reflect better than an estimate.
+# The previous round's prices are lowered only if they exceed the estimate by more than this.
+# Smaller differences come from data locality, which the old prices reflect better.
 _MIN_DROP: Final = 10_000
 
 
@@ -28,13 +29,15 @@ def solve(
 ) -> Solution | None:
     """Return an optimal flow, or None after `max_phases` or if another thread sets `stop[0]`.
 
-    `prices` may be empty, or belong to a network with fewer nodes.
+    `prices` holds the node potentials to start from. It may be empty, or belong to a network with
+    fewer nodes.
     """
     stop = np.zeros(1, bool) if stop is None else stop
     part = _Subnetwork(network, prices)
     pressure, repairs = part.priced_vacancies, 0
     crowded = bool(network.supply.sum() > network.slots.capacity.sum())
-    # In a small network, another pass is cheaper than choosing candidates.
+    # In a small network, another iteration of this loop is cheaper than predicting which tasks will
+    # move.
     large = len(network.supply) > _SAMPLE * _MIN_CANDIDATES
     while True:
         best, waiting = part.sweep(with_waiting=crowded)
@@ -82,9 +85,10 @@ def _marginal_value(network: Network) -> int:
 
 
 class _Subnetwork:
-    """The part of the network that is being solved: the active rows and the machines.
+    """The part of the flow network that is being solved: the machines and the active rows.
 
-    Inactive rows keep their current placement.
+    A row is a group of identical tasks. Only active rows may move; all other rows keep their
+    current placement.
     """
 
     def __init__(self, network: Network, prices: Ints) -> None:
@@ -96,8 +100,8 @@ class _Subnetwork:
         self._slots = slots = tuple(np.ascontiguousarray(each, np.int64) for each in n.slots)
         self._machines = slots[0]
         self._price = subnetwork.starting_prices(n.parent, self._machines, prices, 0)
-        # Lower stale prices all at once. The kernel would lower them machine by machine, which
-        # activates most rows.
+        # If the previous round's prices are far too high, lower them all at once. `kernel.repair`
+        # would lower them machine by machine, which pulls most tasks into the subnetwork.
         floor = int(prices[CLUSTER]) if len(prices) else 0
         if _MIN_DROP < floor < CLOSED and (drop := floor - _marginal_value(n)) > _MIN_DROP:
             self._price = subnetwork.starting_prices(n.parent, self._machines, prices, drop)
@@ -110,7 +114,8 @@ class _Subnetwork:
         self._cost = 0
         if len(overfull := np.flatnonzero(self._spare.take(n.home) < 0)):
             self.add(overfull)
-        # If the prices suit the machines' load, the first sweep may prove that no row moves.
+        # If the starting prices are consistent with the machines' load, the first `sweep` may prove
+        # that no task needs to move.
         self.solved = not (len(overfull) or self.priced_vacancies or n.slots.cost.any())
 
     def sweep(self, *, with_waiting: bool) -> tuple[Ints, Ints]:
@@ -122,7 +127,7 @@ class _Subnetwork:
         return best, waiting
 
     def add(self, rows: Ints) -> None:
-        """Make rows movable. They must be distinct and not active yet."""
+        """Add task rows to the subnetwork, so that they can move. Each row must be new."""
         arcs, flow = subnetwork.row_arcs(
             self._columns, self._preferences, compact(self._network.supply), rows, self._price
         )

@@ -1,9 +1,10 @@
 """The compiled part of the incremental solver: a primal-dual repair of a flow.
 
 `price` holds the node potentials. An arc's reduced cost is `cost + price[head] - price[tail]`, and
-no residual arc ever has a negative one. Each phase runs one Dijkstra search between all nodes with
-an excess and all with a deficit, adjusts the prices and augments along the arcs that became tight.
-Phases mostly alternate: `sign` is 1 from the excesses and -1 from the deficits.
+no residual arc ever has a negative reduced cost. Each phase runs one Dijkstra search between all
+nodes with an excess and all with a deficit, adjusts the prices and augments along the arcs that
+became tight. Phases mostly alternate direction: `sign` is 1 for a search from the excesses, and -1
+for a search from the deficits.
 
 docs/internals/index.md#package-documentation explains the algorithm.
 """

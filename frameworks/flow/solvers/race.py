@@ -80,7 +80,8 @@ class Solver:
         """Return an optimal flow. Raises SolverFailed."""
         if self._kernel_is_idle() and network.size < _INLINE_ARCS:
             prices = self._prices.get(key)
-            # The race repeats a failed attempt and reports its error.
+            # Ignore errors here. The threaded solvers below repeat the attempt and report any
+            # error.
             with contextlib.suppress(Exception):
                 if solution := self._solve_incrementally(network, key, None, _INLINE_PHASES):
                     self.wins["incremental"] += 1

@@ -1,8 +1,9 @@
 """Build the incremental solver's subnetwork, and map its prices back to the whole network.
 
-Most machines can be reached only through their rack, because no active row has an arc to them. If
-their slots cost nothing, they are interchangeable, and one arc from the rack to the sink pools
-them. The kernel's work then depends on the active rows and not on the size of the cell.
+Most machines can be reached only through their rack, because no task in the subnetwork has an arc
+to them. If their slots cost nothing, they are interchangeable, and one arc from the rack to the
+sink replaces them all. The kernel's work then depends on the number of tasks that may move, not on
+the size of the cluster.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from frameworks.flow.core.arrays import Bools, Ints
 from frameworks.flow.core.network import CLUSTER, SINK
 from frameworks.flow.solvers.kernel import INFINITE, compiled
 
-# The price of a node without slots. Sums of it cannot overflow.
+# The price of a node that has no slots. It acts as infinity, but is small enough to add without
+# overflow.
 CLOSED: Final = INFINITE // 4
 # The rows of an arc table, which has one column per arc.
 TAIL, HEAD, CAPACITY, COST = range(4)
@@ -23,7 +25,10 @@ TAIL, HEAD, CAPACITY, COST = range(4)
 
 @compiled
 def starting_prices(parent: Ints, machines: Ints, old: Ints, drop: int) -> Ints:
-    """Return the old prices of `machines` less `drop`. All other machines are closed."""
+    """Return the initial node prices, which are the `old` prices of `machines` minus `drop`.
+
+    All other machines get the price CLOSED.
+    """
     # In a full cluster, one new machine at price 0 would make every row look misplaced.
     default = old[CLUSTER] if len(old) and old[CLUSTER] < CLOSED else 0
     own = np.empty(len(machines), np.int64)
@@ -37,10 +42,11 @@ def starting_prices(parent: Ints, machines: Ints, old: Ints, drop: int) -> Ints:
 def survey(
     parent: Ints, slots: tuple[Ints, ...], load: Ints, price: Ints
 ) -> tuple[Ints, Bools, int]:
-    """Return each node's spare slots, the nodes that cannot be pooled, and the priced vacancies.
+    """Summarize the free capacity of the flow network.
 
-    A priced vacancy is a free slot that costs less than its machine's price. A rack has the spare
-    slots of all its machines.
+    Returns three values. The first is each node's number of spare slots, where a rack has the sum
+    of its machines. The second is a mask of the nodes that cannot be merged into their rack. The
+    third counts the priced vacancies: free slots that cost less than their machine's price.
     """
     machines, capacity, cost = slots
     spare, kept = -load, np.zeros(len(parent), np.bool_)
@@ -63,9 +69,9 @@ def survey(
 def row_arcs(
     columns: tuple[Ints, ...], preferences: tuple[Ints, Ints], supply: Ints, rows: Ints, price: Ints
 ) -> tuple[Ints, Ints]:
-    """Return the arcs from `rows` to open nodes, and the flow that keeps the rows at home.
+    """Return the arcs from the task `rows` to nodes with slots, and an initial flow on them.
 
-    Tails are positions in `rows`.
+    The flow keeps each task in its current place. Arc tails are indexes into `rows`.
     """
     home, home_cost, wait_cost, first_arc, arc_count, _ = columns
     heads, costs = preferences
@@ -91,9 +97,11 @@ def row_arcs(
 def machine_arcs(
     parent: Ints, slots: tuple[Ints, ...], spare: Ints, nodes: Ints, unlimited: int
 ) -> tuple[Ints, Ints]:
-    """Pool all machines but those in `nodes`, which is sorted, and number the rest from 0.
+    """Build the subnetwork's arcs from the cluster node through racks and machines to the sink.
 
-    Returns the arcs from the cluster down to the sink, and each node's number.
+    `nodes` is the sorted list of nodes to keep. The spare slots of all other machines are merged
+    into one arc from their rack to the sink. Returns the arcs, and an array that maps each kept
+    node to its index in `nodes`.
     """
     machines, capacity, cost = slots
     number = np.zeros(len(parent), np.int32)
@@ -122,7 +130,7 @@ def machine_arcs(
 def expand_prices(
     parent: Ints, machines: Ints, spare: Ints, number: Ints, solved: Ints, old: Ints
 ) -> Ints:
-    """Return the prices of all nodes, given the `solved` prices of the numbered ones."""
+    """Return the prices of all nodes, given the `solved` prices of the subnetwork's nodes."""
     own = np.empty(len(machines), np.int64)
     for slot, machine in enumerate(machines):
         if number[machine]:

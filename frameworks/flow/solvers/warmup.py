@@ -39,7 +39,7 @@ def _exit_with_parent(descriptor: int) -> None:
 def _fill_cache() -> None:
     from frameworks.flow.solvers import kernel
 
-    # Without a cache, the parent has to compile the kernel itself.
+    # Compiling in this subprocess helps only if Numba can cache the result for the parent process.
     if kernel.CACHED:
         load_kernel()
 

@@ -1,4 +1,4 @@
-"""The commands' access to the jobs API."""
+"""Connect the `mesos-py job` commands to the jobs API."""
 
 from __future__ import annotations
 
@@ -20,17 +20,18 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Iterator[JobClient]:
-    """Open a client. It waits out a leader election unless --timeout was given.
+    """Open a `JobClient` that retries during a leader election, unless --timeout was given.
 
-    A caller that `polls` retries by itself, so that it can report an outage and be interrupted.
+    Set `polls` to disable the retries. A polling caller retries by itself, so that it can report an
+    outage and be interrupted.
     """
     from frameworks.jobs.client import JobClient
     from mesos_py.election import ELECTION_TIMEOUT_S
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-    # Allow retries even with --timeout. A healthy scheduler also asks for them, for example while a
-    # dry run loads the agents.
+    # Allow retries even with --timeout. A healthy job scheduler can also ask the client to retry,
+    # for example while a dry run loads the agents.
     election_s = 0.0 if polls else ELECTION_TIMEOUT_S if waits else timeout_s
     with (
         contextlib.nullcontext() if polls else naming_the_default(master),

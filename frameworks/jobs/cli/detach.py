@@ -41,7 +41,8 @@ _MAX_STEM: Final = 80
 # Matches the wait reason for an agent that is large enough, but whose CPUs are in use.
 _LACKS_CPUS: Final = re.compile(r"cpus free(?! beyond)")
 
-# Any other option is refused, including one that `run` gains later.
+# The options of `run` that --detach supports. All other options are rejected, including any added
+# to `run` later.
 _MAPPED: Final = frozenset(
     {"command", "shell", "name", "instances", "cpus", "mem", "disk", "gpus", "role", "user"}
     | {"env", "secret_env", "secret_files", "uris", "uploads", "upload_exclude", "chdir"}
@@ -84,7 +85,7 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
     with connect(master, _TIMEOUT_S) as client:
         after = [asdict(each) for each in targets.dependencies(client, options["after"])]
         post = partial(_post, client, request, printable(spec.name).strip() or name, after)
-        # Find out before a long upload whether the job is allowed.
+        # Do a dry run first, so that a rejected job fails before a long upload.
         plan = post(dry_run=True)
         with uploaded(
             files.paths,
@@ -119,7 +120,7 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
 
 
 def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry_run: bool) -> Json:
-    """Make a submission, or a plain batch job if the master cannot take the submission."""
+    """Queue the job through /submissions, or as a plain batch job if the master cannot do that."""
     job, body, warnings = request["job"], request | {"dry_run": dry_run}, []
     own = {"job": job | {"name": name}, "job_name": job["name"], "after": after}
     try:
@@ -163,7 +164,7 @@ def _refuse_unmapped(ctx: click.Context) -> None:
 
 
 def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
-    """Build the apply request, without the upload. Raises InvalidValue naming the option."""
+    """Build the jobs API request, without the upload. Raises InvalidValue naming the option."""
     variables = spec.command.environment.variables
     env = {
         each.name: each.secret.value.data.decode() for each in variables if each.HasField("secret")
@@ -212,8 +213,8 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "kill_signal": spec.stopping and spec.stopping.signal,
         "kill_grace": options["kill_grace_s"] is not None and duration_text(spec.grace_s),
         "timeout_notice": options["time_limit_notice"],
-        # An unreachable instance may still be running, so replace it only with --retry, as an
-        # attached run does.
+        # An unreachable instance may still be running, so replace it only with --retry, as `run`
+        # does without --detach.
         "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}

@@ -12,7 +12,7 @@ from mesos_py.base.human_units import format_size
 
 MAX_FILES: Final = 50
 MAX_FILE_LINES: Final = 100
-# The keys that identify a table in a list, in order of preference.
+# The keys whose value can serve as the name of a list entry, in order of preference.
 _NAMING_KEYS: Final = ("name", "path", "source", "uri", "env", "variable")
 _SIGNS: Final = {"added": "+", "removed": "-", "changed": "~"}
 
@@ -62,7 +62,7 @@ def _change(field: str, old: Any, new: Any) -> Iterator[str]:
 
 
 def _list(field: str, old: list[Any], new: list[Any]) -> Iterator[str]:
-    """Compare entries by name, so that an insertion does not change all later entries."""
+    """Diff two lists by entry name, so that an insertion does not mark later entries as changed."""
     before, after = _by_name(old), _by_name(new)
     if (len(before), len(after)) != (len(old), len(new)):
         before, after = ({str(n): each for n, each in enumerate(side)} for side in (old, new))
@@ -74,7 +74,7 @@ def _list(field: str, old: list[Any], new: list[Any]) -> Iterator[str]:
 
 
 def _by_name(entries: list[Any]) -> dict[str, Any]:
-    """Return the entries that have a name. Text on one line is its own name."""
+    """Index list entries by name, omitting unnamed entries. A one-line string is its own name."""
     named = {}
     for entry in entries:
         names = map(entry.get, _NAMING_KEYS) if isinstance(entry, dict) else [entry]

@@ -122,7 +122,7 @@ def _run_age(run: Row) -> str:
 
 
 def _repeat_hint(job: Json) -> str:
-    """Say how to make up for the latest run of a pipeline, if it left no result."""
+    """Return a hint on rerunning a scheduled or dependent job whose last run did not succeed."""
     if not (job["runs"] and (job["schedule"] or job["after"])):
         return ""
     run = job["runs"][0]
@@ -216,7 +216,7 @@ def _orphan_remedy(orphans: Sequence[Row]) -> str:
 
 
 def show_jobs(reply: Json) -> None:
-    """Print the list of jobs, and warn of orphans."""
+    """Print the list of jobs, and warn about tasks that belong to no job."""
     if reply["jobs"]:
         shared = len({job["owner"] for job in reply["jobs"]}) > 1
         table(reply["jobs"], (_JOBS[0], column("owner"), *_JOBS[1:]) if shared else _JOBS)
@@ -238,7 +238,7 @@ def show_jobs(reply: Json) -> None:
 def show_job(job: Json) -> None:
     """Print a job's state, why its instances wait, and its tasks."""
     is_batch, stable = job["type"] == "batch", job["stable_version"]
-    # The job scheduler of release 0.3.0 does not report this key.
+    # The job scheduler of release 0.3.0 does not report `paused_instances`.
     paused = f" ({job['paused_instances']} paused)" if job.get("paused_instances") else ""
     counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [

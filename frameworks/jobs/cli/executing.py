@@ -14,7 +14,7 @@ from mesos_py.errors import InvalidValue
 
 
 class _OptionsAroundName(click.Command):
-    """A command that accepts options between NAME and `--`, and does not parse those of COMMAND."""
+    """A click command that accepts options between NAME and `--`, and leaves COMMAND unparsed."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.allow_interspersed_args = False

@@ -1,4 +1,4 @@
-"""Add the master's reasons to the status of a job that waits for the master."""
+"""Add the master's explanation to the status of a job that is waiting for resources."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from mesos_py.errors import MesosPyError
 if TYPE_CHECKING:
     from frameworks.jobs.client.connection import Connection
 
-# An explanation costs the master much more than a status does.
+# How long to cache an explanation, which costs the master much more than a status request.
 _ASK_AGAIN_S: Final = 5.0
 _MAX_REASONS: Final = 3
 
 
 class Explainer:
-    """A cache of the master's findings about one job."""
+    """Fetches and caches the master's explanation of why one job is waiting."""
 
     def __init__(self, client: Connection) -> None:
         self._client = client
@@ -27,8 +27,8 @@ class Explainer:
         self._reasons: list[str] = []
 
     def explained(self, job: Json) -> Json:
-        """Return a job's status, with the master's reasons after its own `waits`."""
-        # The job scheduler of release 0.3.0 does not report this key.
+        """Return a job's status, with the master's reasons appended to its `waits` list."""
+        # The job scheduler of release 0.3.0 does not report `blocked`.
         if not job.get("blocked"):
             return job
         if time.monotonic() - self._asked_s >= _ASK_AGAIN_S:
@@ -39,19 +39,21 @@ class Explainer:
     def _ask(self, job: Json) -> list[str]:
         findings: list[str] = []
         for framework_id in job["framework_ids"]:
-            # The status is useful without findings, and the caller may lack the right to ask.
+            # Ignore errors. The user may lack permission for explanations, and the status is useful
+            # without them.
             with contextlib.suppress(MesosPyError):
                 findings += self._client.explain(framework_id)
-        # A job's need has the name of the job.
+        # The master's findings refer to a job's waiting tasks as "need 'JOB_NAME'".
         if own := [each for each in findings if f"need {job['name']!r}" in each]:
             return [_for_job_files(each) for each in own[:_MAX_REASONS]]
-        # The master explains only the first few needs of a framework.
+        # The master explains only a framework's first few waiting jobs, so fall back to the first
+        # job that it explains.
         first = next((each for each in findings if "(need '" in each), None)
         return [f"earlier jobs of the same owner wait too; the first: {first}"] if first else []
 
 
 def _for_job_files(finding: str) -> str:
-    """Name the job field for the option of `run` that the master's advice mentions."""
+    """If the master's advice mentions `--time-limit`, add the equivalent field of a job file."""
     return (
         f"{finding} (a job file's time limit is `timeout`)"
         if "--time-limit" in finding

@@ -1,7 +1,8 @@
-"""Read what a Docker image says about a user.
+"""Look up a user's account and home directory in a Docker image.
 
-The Engine API serves only the files of containers, so this creates a container that never starts.
-That container has no mounts, so the image's links cannot lead to the host's files.
+The Engine API serves files from containers but not from images, so this module creates a container
+that never starts. That container has no mounts, so the image's links cannot lead to the host's
+files.
 """
 
 from __future__ import annotations
@@ -40,14 +41,17 @@ class ImageUser(NamedTuple):
     identity: Identity
     home: str
     is_home_writable: bool
-    # The account files that their group may change.
+    # Which of /etc/passwd and /etc/group are group-writable in the image.
     group_writable: frozenset[str]
 
 
 async def inspect_user(
     engine: Engine, image: str, user: str, home: str, labels: Mapping[str, str]
 ) -> ImageUser:
-    """Resolve `user` for the container with `labels`. Raises InvalidValue or EngineError."""
+    """Look up `user` in an image. Raises InvalidValue or EngineError.
+
+    `labels` are the Docker labels of the container that is being launched.
+    """
     # Use a container ID that the agent does not know, so that the agent's next start removes this
     # container if it is left behind.
     name = f"{labels[LABEL_CONTAINER]}-accounts"

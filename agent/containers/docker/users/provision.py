@@ -27,7 +27,7 @@ _CACHE_ENTRIES: Final = 32
 
 
 class UserProvisioner:
-    """Completes create requests, and caches what it has read from images."""
+    """Adds user accounts to Docker create requests, and caches the accounts read from images."""
 
     def __init__(self, engine: Engine, work_dir: str) -> None:
         self._engine = engine
@@ -58,7 +58,8 @@ class UserProvisioner:
         if (key := (image["Id"], user)) not in self._cache:
             variables = dict(each.partition("=")[::2] for each in config.get("Env") or ())
             home, labels = variables.get("HOME", ""), request.config["labels"]
-            # A kill must not abandon the temporary container.
+            # Shield the inspection, so that killing the task does not leave the temporary container
+            # behind.
             found = await asyncio.shield(inspect_user(self._engine, *key, home, labels))
             if len(self._cache) >= _CACHE_ENTRIES:
                 del self._cache[next(iter(self._cache))]
@@ -88,12 +89,13 @@ class UserProvisioner:
         }
         for number, (target, text) in enumerate(files.items()):
             if text not in (accounts.passwd, accounts.group) and not _is_mounted(request, target):
-                # The store of secret files deletes these files with the container.
+                # Store the account file as a secret file, so that it is deleted with the container.
                 file = SecretFile(
                     where=target, number=number, container_path=target, data=os.fsencode(text)
                 )
                 path = SecretStore(self._work_dir).write([spec.container_id, "etc"], file, -1, -1)
-                # Some entry points add their user to /etc/passwd through group 0.
+                # Keep the file group-writable, because some entry points rely on that to add their
+                # user to /etc/passwd.
                 path.chmod(0o664 if target in found.group_writable else 0o644)
                 request.mount("agent", MountPoint(str(path), target, read_only=bool(user.name)))
 

@@ -1,8 +1,8 @@
-"""Mount a job's files at absolute paths in the container of a confined user.
+"""Mount a job's files at absolute paths in a Docker container, when users are isolated.
 
-dockerd follows links in the source of a mount, and the user could swap one into the sandbox at any
-time. Each source is therefore moved to a directory in which only the agent can replace it. That is
-the container's temporary directory, so the disk quota and the clean-up still cover the files.
+dockerd follows symlinks in a mount's source, and the user could replace a sandbox file with a
+symlink at any time. Each source is therefore moved to the container's temporary directory, where
+only the agent can replace it. The disk quota and the clean-up also cover that directory.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ _FIELD: Final = "container.volumes.host_path"
 
 
 def move_out_of_reach(work_dir: str, spec: ContainerSpec) -> pb.ContainerInfo:
-    """Move the files, and return the container with their new paths. Blocks.
+    """Move a job's mounted files out of the sandbox, and return the updated `ContainerInfo`.
 
-    Raises InvalidValue or OSError.
+    Blocks; raises InvalidValue or OSError.
     """
     info = pb.ContainerInfo()
     info.CopyFrom(spec.container or pb.ContainerInfo())

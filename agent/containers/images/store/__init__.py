@@ -1,1 +1,1 @@
-"""The image store: pulls, unpacks, shares and collects images."""
+"""The image store: pulls, unpacks, shares and garbage-collects images."""

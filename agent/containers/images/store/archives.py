@@ -18,7 +18,7 @@ from typing import Any, Final
 import zstandard
 
 _CHUNK_BYTES: Final = 2**20
-# A data frame or a skippable frame.
+# The magic numbers of a zstd data frame and of a zstd skippable frame.
 _ZSTD_MAGIC: Final = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")
 _ZSTD_MAX_WINDOW_BYTES: Final = 2**29
 # Offsets in a tar header.
@@ -77,7 +77,7 @@ def _decompressed(raw: BufferedReader) -> Any:
 
 
 def _suspect_headers(chunk: bytes) -> Iterator[int]:
-    """Yield the offsets of blocks that look like a global header or a character device.
+    """Yield the offsets of tar blocks that look like a PAX global header or a character device.
 
     Few layers have any, and this check is far faster than parsing the archive.
     """
@@ -106,7 +106,8 @@ def _edits(path: Path, suspects: list[int]) -> Iterator[tuple[int, int, bytes]]:
                 archive = tarfile.TarFile(fileobj=file)
                 entry, end = archive.next(), archive.offset
                 if entry and entry.ischr() and entry.devmajor == entry.devminor == 0:
-                    # This is overlayfs's own whiteout, which cannot be created through a mount.
+                    # A 0:0 character device is an overlayfs whiteout, which cannot be created
+                    # inside an overlay mount. Replace it with an OCI whiteout file.
                     parent, name = posixpath.split(entry.name)
                     yield start, end, tarfile.TarInfo(posixpath.join(parent, f".wh.{name}")).tobuf()
             if end <= start:

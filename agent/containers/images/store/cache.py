@@ -1,4 +1,4 @@
-"""The stored images: keeps the catalog and the directory in step, and collects garbage."""
+"""Keep the in-memory image catalog consistent with the disk, and garbage-collect images."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ log = logs.get("agent.images")
 
 
 class Cache:
-    """Adds and removes images. `pinned` returns the digests that must stay."""
+    """Adds and removes images. `pinned` returns the digests of the images that are in use."""
 
     def __init__(
         self,
@@ -40,9 +40,10 @@ class Cache:
         self._pinned = pinned
         self._unsaved_uses: dict[str, float] = {}
         self._pinned_layers: Counter[str] = Counter()
-        # Layers that may belong to no image any more.
+        # Candidates for deletion: layers that may no longer belong to any image.
         self._loose_layers: set[str] = set()
-        # Orders renames and record writes. Never held during a download or a deletion.
+        # Serializes renames and writes of image records. Never held during a download or a
+        # deletion.
         self._writing = asyncio.Lock()
         self._collecting = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -58,7 +59,7 @@ class Cache:
         )
 
     def touch(self, digest: str, tenant: str | None = None) -> None:
-        """Record a use of an image in memory."""
+        """Update an image's time of last use in memory. `save_uses` writes it to disk later."""
         if digest in self.catalog.records:
             self.catalog.used_at[digest] = self._unsaved_uses[digest] = time.time()
             if tenant is not None:
@@ -74,7 +75,10 @@ class Cache:
             self._pinned_layers -= Counter(ids)
 
     async def add(self, record: Record, proof: Proof, tenant: str, staging: Path | None) -> Record:
-        """Store a proof for a pinned image, and the image itself if it is new."""
+        """Store an image if it is new, and record which name and credentials gave access to it.
+
+        The caller must have pinned the image against garbage collection.
+        """
         async with self._writing:
             return await uninterrupted(self._add(record, proof, tenant, staging))
 
@@ -122,7 +126,7 @@ class Cache:
         self._wake.set()
 
     async def collect(self, incoming_bytes: int = 0, tenant: str = "") -> None:
-        """Remove images until the disk has its headroom, or none can be removed."""
+        """Remove images until the configured fraction of the disk is free, or none is removable."""
 
         async def is_short() -> bool:
             space = await in_thread(self.directory.space)
@@ -138,7 +142,7 @@ class Cache:
                     return
 
     async def shrink(self, is_short: Callable[[], bool]) -> bool:
-        """Collect garbage, then remove more images while `is_short` returns true.
+        """Collect garbage, then remove more images while `is_short()` reports a lack of space.
 
         Returns whether the store has become smaller.
         """
@@ -165,7 +169,10 @@ class Cache:
                 pass
 
     async def save_uses(self) -> None:
-        """Write the tenants and the times of use, on which only the order of removal depends."""
+        """Write each image's tenants and time of last use to disk.
+
+        This data affects only the order in which images are evicted.
+        """
         async with self._writing:
             for digest in self._unsaved_uses.keys() & self.catalog.records.keys():
                 record = self.catalog.records[digest]
@@ -177,7 +184,7 @@ class Cache:
             await in_thread(self.directory.save_use_times, uses)
 
     async def _remove_loose_layers(self) -> bool:
-        """Delete the layers that no image and no pull has, and return whether there were any."""
+        """Delete the layers that no image or running pull uses. Return whether there were any."""
         if not self._loose_layers:
             return False
         async with self._writing:

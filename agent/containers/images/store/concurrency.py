@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class Slots:
-    """A limit on concurrent holders for each key."""
+    """A semaphore for each key, which admits `per_key` holders at a time."""
 
     def __init__(self, per_key: int) -> None:
         self._per_key = per_key
@@ -35,9 +35,10 @@ class Slots:
 
 
 class RegistrySlots:
-    """Concurrency slots that tenants share fairly.
+    """A limit on concurrent registry operations, shared fairly among tenants.
 
-    Each registry may use only some of a tenant's slots, because a registry may hang.
+    A tenant's operations on one registry have a lower limit, so that a hung registry cannot occupy
+    all of the tenant's slots.
     """
 
     def __init__(self, per_registry: int, total: int) -> None:
@@ -57,7 +58,7 @@ class RegistrySlots:
 
 
 async def together(*work: Awaitable[object]) -> None:
-    """Run all of `work`. After an error, cancel the rest and wait for its cleanup."""
+    """Run awaitables concurrently. If one fails, cancel the others and wait for them to end."""
     await _run_until(asyncio.FIRST_EXCEPTION, work)
 
 
@@ -95,9 +96,10 @@ async def uninterrupted(work: Awaitable[T]) -> T:
 
 
 async def in_thread(function: Callable[..., T], *arguments: object) -> T:
-    """Run a blocking call to its end, so that no cleanup overtakes it.
+    """Run a blocking function in a new thread, and defer cancellation until it returns.
 
-    It gets its own thread: a flush can take minutes, and launches need the default pool.
+    Otherwise, the caller's cleanup could race with the function. The default thread pool is left
+    for launches, because flushing an image to disk can take minutes.
     """
     pool = ThreadPoolExecutor(1, "image-store")
     try:

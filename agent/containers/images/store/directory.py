@@ -36,9 +36,10 @@ _DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
 
 
 class StoreDirectory:
-    """Moves layers and images in and out by renaming, so that a crash never leaves part of one.
+    """The image store's directory on disk.
 
-    Layers arrive before their image and leave after it.
+    Layers and images are added and removed by atomic renames, so a crash never leaves one
+    incomplete. Layers are added before their image and removed after it.
     """
 
     def __init__(self, root: Path) -> None:
@@ -59,13 +60,16 @@ class StoreDirectory:
         return layers or (self.path(record.digest) / format1.ROOTFS,)
 
     def scratch_path(self) -> Path:
-        """Return an unused path that the next start cleans up."""
+        """Return a new temporary path. Leftover files there are deleted when the agent starts."""
         return self._scratch / secrets.token_hex(8)
 
     def open(self) -> str:
-        """Create or check the store, delete partial pulls, and return the fingerprint salt."""
+        """Create or validate the store, and delete unfinished pulls.
+
+        Returns the salt for hashing registry credentials.
+        """
         self.root.mkdir(0o700, parents=True, exist_ok=True)
-        # Images contain setuid files and device nodes.
+        # Keep other users out, because images contain setuid files and device nodes.
         self.root.chmod(0o700)
         marker = self.root / "store.json"
         if not marker.exists():
@@ -81,7 +85,8 @@ class StoreDirectory:
         self._images.mkdir(exist_ok=True)
         self._layers.mkdir(exist_ok=True)
         if version < FORMAT:
-            # An older agent would delete layered images as incomplete. `load` migrates the records.
+            # Raise the format version first, to lock out older agents, which would delete layered
+            # images as incomplete. `load` migrates the image records afterwards.
             _write(marker, {FORMAT_KEY: FORMAT, "salt": salt})
         return salt
 
@@ -95,7 +100,8 @@ class StoreDirectory:
             else:
                 log.warning("deleting an incomplete image", path=str(path))
                 self.delete(path)
-        # Migrating a record changes its directory's modification time.
+        # Restore the times of last use. They are stored as directory modification times, which
+        # migrating a record overwrites.
         self.save_use_times({record.digest: used_at for record, used_at in found})
         used = {each.id for record, _ in found for each in record.layers}
         for path in self.retire_layers({each.name for each in self._layers.iterdir()} - used):
@@ -113,8 +119,8 @@ class StoreDirectory:
             content = json.loads((path / _RECORD).read_bytes())
             record = _decode(bare, content)
         except (OSError, *_DAMAGED) as error:
-            # Keep the files, which a container may still use. The bare record has no proofs, so the
-            # next launch pulls again.
+            # Keep the files, which a container may still use. `bare` grants nobody access to the
+            # image, so the next launch pulls again.
             log.warning("damaged image record", path=str(path), error=error)
             return bare
         if "tenants" not in content:  # format 1
@@ -124,7 +130,7 @@ class StoreDirectory:
         return record
 
     def link_old_blobs(self, wanted: Collection[Path], donors: Iterable[Record]) -> set[Path]:
-        """Hard-link the `wanted` blobs that format 1 images have, and return their paths."""
+        """Hard-link `wanted` blobs from images in store format 1, and return the linked paths."""
         found: set[Path] = set()
         for image in (self.path(each.digest) for each in donors if not each.layers):
             for path in set(wanted) - found:
@@ -134,7 +140,10 @@ class StoreDirectory:
         return found
 
     def save(self, record: Record, staging: Path | None = None) -> None:
-        """Write a record, after moving the flushed layers that the store lacks out of `staging`."""
+        """Move an image's new layers from `staging` into the store, and write its record.
+
+        The layers must already be flushed to disk.
+        """
         if staging is not None:
             for layer in record.layers:
                 if not self.layer_path(layer.id).exists():
@@ -169,12 +178,13 @@ class StoreDirectory:
         for name, path in retired.items():
             with contextlib.suppress(FileNotFoundError):
                 (parent / name).rename(path)
-        # Otherwise, a power loss could bring back a retired tree with files missing.
+        # Make the renames durable before any deletion. Otherwise, a power loss could put a partly
+        # deleted tree back into the store.
         fsync(parent)
         return list(retired.values())
 
     def delete(self, path: Path) -> None:
-        """Delete a tree, if it exists. The next start tries again after an error."""
+        """Delete a directory tree, if it exists. A failure is retried when the agent restarts."""
         try:
             with _opened(self.root) as root, _opened(path.parent) as parent:
                 with contextlib.closing(Trash(root, self._scratch.name)) as trash:

@@ -1,4 +1,4 @@
-"""Downloads of one image's blobs, with retries and a timeout that progress resets."""
+"""Downloads of one image's blobs, with retries and an idle timeout."""
 
 from __future__ import annotations
 
@@ -81,11 +81,14 @@ class Downloads:
         await with_retries(lambda: proxy.fetch(blob, self._writer(blob, file)))
 
     async def _from_urls(self, blob: Blob, file: BinaryIO) -> None:
-        """Download a foreign layer without credentials. Unpacking verifies its diff ID."""
+        """Download a layer that is hosted outside the registry, without sending credentials.
+
+        The layer's checksum is verified later, during unpacking.
+        """
         import aiohttp  # slow to import, and seldom needed
 
         reason = ""
-        # Not `trust_env`, which would send the logins in root's .netrc.
+        # Do not set `trust_env`, which would send the credentials in root's .netrc.
         async with aiohttp.ClientSession(
             timeout=aiohttp.ClientTimeout(), auto_decompress=False, read_bufsize=_CHUNK_BYTES
         ) as session:
@@ -99,12 +102,13 @@ class Downloads:
                             return
                         reason = f"status {reply.status}"
                 except (aiohttp.ClientError, ValueError) as error:
-                    # The message could quote a server that the task itself cannot reach.
+                    # Report only the error's type. Its message could leak a response from a server
+                    # that the task itself cannot reach.
                     reason = type(error).__name__
         raise Unavailable(f"layer {blob.digest} is not in the registry or at its URLs: {reason}")
 
     def _writer(self, blob: Blob, file: BinaryIO) -> Callable[[bytes], None]:
-        """Return a function that writes one attempt's data, from the start of `file`."""
+        """Rewind `file` for a new download attempt, and return a function that writes chunks."""
         file.seek(0)
 
         def write(chunk: bytes) -> None:

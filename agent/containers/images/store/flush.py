@@ -1,4 +1,4 @@
-"""Durability of unpacked layers. All functions block and raise OSError."""
+"""Flush unpacked image layers to disk. All functions block and raise OSError."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agent.os_level.sandbox import closing
 from mesos_py.base import syscalls
 
 MAX_FSYNCS: Final = 10_000
-# Concurrent calls share journal commits.
+# Concurrent fsync calls are faster, because they share the file system's journal commits.
 _THREADS: Final = 16
 
 
@@ -24,9 +24,10 @@ def fsync(path: Path) -> None:
 
 
 def flush_trees(trees: Sequence[Path]) -> None:
-    """Write trees of one file system to disk.
+    """Flush directory trees, all on one file system, to disk.
 
-    syncfs also waits for all that other tasks have written, so only large trees use it.
+    Small trees get one fsync per file. Only large trees use syncfs, because syncfs also waits for
+    the data that running tasks have written.
     """
     try:
         paths = list(itertools.islice(_walk(trees), MAX_FSYNCS + 1))
@@ -42,7 +43,10 @@ def flush_trees(trees: Sequence[Path]) -> None:
 
 
 def _walk(trees: Sequence[Path]) -> Iterator[Path]:
-    """Yield directories and regular files. Other entries are written with their directory."""
+    """Yield the paths to fsync: directories and regular files.
+
+    Other entries, such as symlinks, become durable with the fsync of their directory.
+    """
     pending = list(trees)
     while pending:
         yield (directory := pending.pop())

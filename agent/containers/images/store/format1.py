@@ -23,7 +23,8 @@ def blob_path(image: Path, digest: str) -> Path:
 def complete_config(image: Path, config: ImageConfig) -> ImageConfig:
     """Add the settings that format 1 did not record, from the image's own configuration. Blocks."""
     try:
-        # Conversion to OCI changed the digests, so start from skopeo's index.
+        # skopeo changed the digests when it converted the image to OCI format, so look them up in
+        # index.json.
         index = json.loads((image / "oci/index.json").read_bytes())
         manifest = json.loads(blob_path(image, index["manifests"][0]["digest"]).read_bytes())
         full = parse_settings(blob_path(image, manifest["config"]["digest"]).read_bytes())

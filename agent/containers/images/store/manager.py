@@ -44,13 +44,14 @@ class Image:
     # Lower directories for overlayfs, lowest first.
     layers: tuple[Path, ...]
     config: ImageConfig
-    # What the name resolved to: the index of a multi-platform image, otherwise the manifest.
+    # The digest that the image's name resolved to. It identifies the index of a multi-platform
+    # image, or the manifest of any other image.
     source_digest: str = field(default="", compare=False)
 
 
 @dataclass(eq=False)
 class _Pull:
-    """One pull for all launches with the same tenant, name and login."""
+    """An image pull, shared by all launches with the same tenant, image name and credentials."""
 
     tenant: str
     proof: Proof
@@ -101,9 +102,11 @@ class ImageStore:
             timeout_s=self._timeout_s,
         )
         self._salt = ""
-        # Digests by container id; "" while the container waits for its image.
+        # The digest of each container's image, by container id. The digest is "" while the
+        # container waits for its image.
         self._pins: dict[str, str] = {}
-        # Pulls that are running or still have waiters, and those that a launch may join.
+        # `_pulls` holds the pulls that are running or still have waiters. `_joinable` holds the
+        # pulls that a new launch may share.
         self._pulls: set[_Pull] = set()
         self._joinable: dict[tuple[str, Proof], _Pull] = {}
         self._collector: asyncio.Task[None] | None = None
@@ -124,7 +127,10 @@ class ImageStore:
         metrics.watch("image_pulls_active", "Running and queued pulls", lambda: len(self._pulls))
 
     async def start(self, pins: Mapping[str, str]) -> None:
-        """Open the store, given the digests of surviving containers. Raises MesosPyError."""
+        """Open the store. Raises MesosPyError.
+
+        `pins` maps the id of each recovered container to the digest of its image.
+        """
         self._pins.update(pins)
         try:
             self._salt = await in_thread(self._directory.open)
@@ -151,10 +157,11 @@ class ImageStore:
         may_pull: bool = True,
         requester: Requester = NOBODY,
     ) -> Image:
-        """Return an image, pinned until `release`. Raises MesosPyError, and then pins nothing.
+        """Return an image, and protect it from garbage collection until `release` is called.
 
-        `credentials` is the task's config.json. Unless `cached`, the registry is always asked.
-        Without `may_pull`, an image that needs the registry raises Refused.
+        `credentials` is the task's Docker config.json. If `cached` is false, the registry is always
+        contacted. Raises Refused if the registry is needed but `may_pull` is false, or another
+        MesosPyError on failure. A failed call needs no `release`.
         """
         reference = parse_reference(name, self._registry)
         policy = self._policy if cached else "always"
@@ -199,7 +206,7 @@ class ImageStore:
         self._puller.area.make_room = make_room
 
     async def shrink(self, is_short: Callable[[], bool]) -> bool:
-        """Remove unused images until the disk has its headroom and `is_short` returns false.
+        """Remove unused images until enough of the disk is free and `is_short` returns false.
 
         Returns whether the store has become smaller.
         """
@@ -210,7 +217,10 @@ class ImageStore:
             return False
 
     async def prune(self, excluded: Iterable[str]) -> None:
-        """Remove unused images, except these and the configured ones. Raises MesosPyError."""
+        """Remove unused images, unless listed in `excluded` or in `--image-gc-config`.
+
+        Raises MesosPyError.
+        """
         kept = [parse_reference(name, self._registry) for name in excluded]
         if self._collector is None:
             raise Unavailable("the image store is not running")
@@ -220,7 +230,7 @@ class ImageStore:
             raise Unavailable(f"cannot prune images: {self._explain(error)}") from None
 
     async def close(self) -> None:
-        """Stop the collector and all pulls, and wait for their cleanup."""
+        """Stop garbage collection and all pulls, and wait for their cleanup."""
         if self._collector is None:
             return
         tasks = [self._collector, *(each.task for each in self._pulls)]
@@ -242,7 +252,7 @@ class ImageStore:
             return select_login(decode_config(credentials, source), reference, source)
         config = self._docker_config
         if isinstance(config, Path):
-            # Read for each launch, so that the operator can replace a token.
+            # Read the file for each launch, so that the operator can replace a token.
             config = await in_thread(_read_config, config)
         return None if config is None else select_login(config, reference, "--docker-config")
 
@@ -254,7 +264,8 @@ class ImageStore:
         The pull stops pinning the image on return, so the caller must pin it before the next await.
         """
         pull = self._joinable.get((requester.tenant, proof))
-        # A tag may have moved since a running pull resolved it.
+        # A `fresh` request cannot join a pull that has already resolved the tag, because the tag
+        # may have moved since.
         if pull is None or (fresh and pull.digest):
             pull = self._start_pull(requester.tenant, proof, login)
         pull.waiters.append(requester)

@@ -16,13 +16,13 @@ _NODEV: Final = 0x4
 def mount_layers(layers: Sequence[Path], upper: str, target: str, *options: str) -> None:
     """Mount `layers`, lowest first, below a new directory `upper`. Raises OSError.
 
-    This creates its files in the working directory, because relative paths need no escaping. The
-    caller must have its own mount namespace.
+    The overlay's directories are created in the working directory, so that the mount options can
+    use relative paths, which need no escaping. The caller must have its own mount namespace.
     """
     for name in ("l", upper, "work", target):
         Path(name).mkdir()
     Path(upper).chmod(0o755)
-    # With these short names, 500 layers fit into the one page that mount options may take.
+    # Mount options are limited to one memory page. Short symlinks let 500 layers fit.
     links = [f"l/{number}" for number in range(len(layers))]
     for link, layer in zip(links, layers, strict=True):
         Path(link).symlink_to(layer)

@@ -64,7 +64,10 @@ class Proxy:
         return tuple(map(int, version.split(".")))
 
     async def fetch(self, blob: Blob, write: Callable[[bytes], None]) -> None:
-        """Pass a blob to `write`, which runs in a thread. The data is valid only on success."""
+        """Download a blob, and pass each chunk to `write` in a worker thread.
+
+        Discard the written data if this method raises.
+        """
         reply = await self._call("GetBlob", self._image, blob.digest, blob.size)
         with closing(reply["fds"][0]) as pipe:
             finish = self._call("FinishPipe", reply["pipeid"])
@@ -79,7 +82,7 @@ class Proxy:
         except ConnectionError:
             data = b""
         except asyncio.CancelledError:
-            # Closes the pipes, and so ends the threads that read them.
+            # Killing the proxy closes its pipes, which unblocks the threads that read them.
             kill(self._process)
             raise
         if not data:

@@ -1,4 +1,4 @@
-"""The steps of a pull: wait for a turn, then download and unpack the layers that are missing."""
+"""Pull images by downloading and unpacking the layers that the store lacks."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ log = logs.get("agent.images")
 
 @dataclass
 class _Group:
-    """The pulls of one manifest from one repository with one login. One of them does the work."""
+    """Concurrent pulls with the same manifest, repository and credentials.
+
+    Only the pull that holds `lock` downloads the image.
+    """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     jobs: list[_Job] = field(default_factory=list)
@@ -49,7 +52,7 @@ class _Group:
 
 @dataclass(eq=False)
 class _Job:
-    """One pull. `layers` and `trees` have the layers that are ready, lowest first."""
+    """The state of one image pull. `layers` and `trees` list the unpacked layers, lowest first."""
 
     proof: Proof
     requester: Requester
@@ -89,7 +92,11 @@ class Puller:
     async def staged(
         self, resolved: Resolved, proof: Proof, login: Login | None, requester: Requester
     ) -> AsyncIterator[tuple[Record, Path | None]]:
-        """Yield an image and the directory of its new, durable layers, or None if it is stored."""
+        """Pull an image, and yield its record and the directory that holds its new layers.
+
+        The layers are already flushed to disk. The directory is None if the store already has the
+        image.
+        """
         manifest, catalog = resolved.manifest, self._cache.catalog
         if stored := catalog.readable(manifest.digest, proof):
             yield stored, None
@@ -116,9 +123,10 @@ class Puller:
     async def _turn(self, job: _Job, sources: Sequence[LayerSource]) -> AsyncIterator[None]:
         """Wait for running pulls that fetch the same data.
 
-        A tenant's images that lack the same base take turns, so the base is downloaded once. Only
-        the group's lock spans tenants. The pull that holds the lock waits in no other queue, and
-        sends the same requests that the waiter would send.
+        If several pulls of one tenant lack the same base layer, they run one at a time, so the
+        layer is downloaded once. A pull waits for another tenant's data only on the `_Group` lock.
+        That wait is harmless, because the lock's holder is in no other queue and sends the same
+        requests that the waiting pull would send.
         """
         reusable = self._cache.catalog.reusable_layers([each.id for each in sources], job.proof)
         base = sources[min(len(reusable), len(sources) - 1)].id
@@ -178,7 +186,10 @@ def _work_dir(staging: Path, source: LayerSource) -> Path:
 
 
 def _distribute(staging: Path, sources: Sequence[LayerSource]) -> None:
-    """Give each layer a link to its blob, so that a repeated blob lasts until its last use."""
+    """Hard-link each blob into the work directory of every layer that uses it.
+
+    An image can repeat a blob, and the links keep the blob until its last use.
+    """
     for each in sources:
         (work := _work_dir(staging, each)).mkdir()
         (work / unpack.BLOB).hardlink_to(staging / each.blob.digest)

@@ -26,7 +26,13 @@ _MAX_REQUESTS: Final = 16
 
 @dataclass(frozen=True)
 class Resolved:
-    """A manifest, its address in the registry, and the digest of what the name refers to."""
+    """The result of resolving an image name.
+
+    Attributes:
+        manifest: The manifest for this machine's platform.
+        address: The manifest's reference in the registry.
+        source_digest: The digest of the index or manifest that the name refers to.
+    """
 
     manifest: Manifest
     address: Reference
@@ -41,7 +47,11 @@ def host_platform() -> Platform:
 
 
 class Resolver:
-    """Fetches manifests. It has its own slots, because a cached image may need a manifest."""
+    """Fetches image manifests.
+
+    Manifests have their own concurrency limit, so that checking a cached image does not wait for
+    layer downloads.
+    """
 
     def __init__(self, tools: Tools, platform: Platform, timeout_s: float) -> None:
         self._tools = tools
@@ -50,7 +60,7 @@ class Resolver:
         self._slots = RegistrySlots(4, 32)
 
     async def resolve(self, name: Reference, login: Login | None, requester: Requester) -> Resolved:
-        """Fetch the manifest, which also shows that the login has access.
+        """Fetch an image's manifest, which also proves that the credentials give access.
 
         Raises MesosPyError, OSError or TimeoutError.
         """
@@ -59,7 +69,7 @@ class Resolver:
             return await self._search(name, login)
 
     async def _search(self, name: Reference, login: Login | None) -> Resolved:
-        """Search nested indexes depth first."""
+        """Find the manifest for this platform, searching nested image indexes depth first."""
         pending, source_digest = [name], ""
         for _ in range(_MAX_REQUESTS):
             address = pending.pop(0)

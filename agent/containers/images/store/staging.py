@@ -21,7 +21,7 @@ from mesos_py.base.human_units import format_size
 from mesos_py.errors import TooLarge, Unavailable
 
 _POLL_S: Final = 0.1
-# An estimate of a layer's unpacked and temporary files, relative to its download.
+# The estimated disk space for unpacking a layer, as a multiple of its download size.
 _EXPANSION: Final = 3
 
 # A callback that frees space outside the store. It takes the tenant, the pull's size, and a
@@ -30,12 +30,12 @@ MakeRoom: TypeAlias = Callable[[str, int, Callable[[], int]], Awaitable[None]]
 
 
 class Displaced(OSError):
-    """A write failed because another tenant's pull had filled the disk between two checks."""
+    """A write failed because another tenant's pull filled the disk between free-space checks."""
 
 
 @dataclass(eq=False)
 class Staging:
-    """The directory of one pull. `peak_bytes` is measured only when the disk is short."""
+    """The temporary directory of one pull. `peak_bytes` is measured only on a full disk."""
 
     tenant: str
     path: Path
@@ -60,7 +60,7 @@ class StagingArea:
 
     @contextlib.asynccontextmanager
     async def create(self, tenant: str, download_bytes: int) -> AsyncIterator[Staging]:
-        """Make room for a download and yield a directory, which is deleted afterwards."""
+        """Free disk space for a download, and yield a temporary directory for it."""
         # A pull that can never fit must not evict other images first.
         space = await in_thread(self._directory.space)
         if download_bytes > space.total_bytes:
@@ -92,12 +92,12 @@ class StagingArea:
                 self._active.remove(staging)
 
     async def supervise(self, staging: Staging, work: Awaitable[None]) -> None:
-        """Run `work`, and stop it if it is the pull that must give way on a full disk."""
+        """Run one step of a pull, and abort it if the disk fills and `_blame` selects the pull."""
         await watched(work, self._watch_space(staging))
         await self.wait_for_space(staging)
 
     async def wait_for_space(self, staging: Staging) -> None:
-        """Wait while the disk is full, or fail if `_blame` chooses this pull to give way."""
+        """Wait while the disk is full. Raise OSError if `_blame` selects this pull to abort."""
         while True:
             # List the pulls before checking the disk. Otherwise, if the pull that filled the disk
             # ended in between, another pull would be failed in its place.
@@ -110,7 +110,7 @@ class StagingArea:
             await asyncio.sleep(_POLL_S)
 
     async def _blame(self, rivals: list[Staging]) -> Staging:
-        """Return the pull that must give way, and mark other tenants' pulls as displaced."""
+        """Choose the pull to abort on a full disk, and mark other tenants' pulls as `displaced`."""
         for each in rivals if len(rivals) > 1 else ():
             size = await in_thread(disk_usage, each.path)
             # Compare peak sizes, so that no second pull fails while the failed pull's files are
@@ -122,7 +122,10 @@ class StagingArea:
         return culprit
 
     async def watch_size(self, tree: Path, lower_bytes: int) -> None:
-        """Fail once a layer is too large. Sparse files and copy-ups can far exceed its tar file."""
+        """Watch a layer that is being unpacked, and raise TooLarge once the image is too large.
+
+        Sparse files and overlayfs copy-ups can make a layer far larger than its tar file.
+        """
         walk_s = 0.0
         while True:
             # Spend at most a tenth of the time on walking a large tree.
@@ -147,7 +150,7 @@ class StagingArea:
 
 
 def is_no_space(error: Exception) -> bool:
-    # The tools report a full disk only as text.
+    # skopeo and umoci report a full disk only as text.
     return os.strerror(errno.ENOSPC).lower() in str(error).lower()
 
 

@@ -25,15 +25,17 @@ from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import Unavailable
 
 _PACKAGES: Final = {"skopeo": "skopeo", "umoci": "umoci", "setpriv": "util-linux"}
-# Other variables could lead skopeo to root's credentials.
+# The environment variables that the tools inherit. Any others could point skopeo to root's
+# credentials.
 _INHERITED: Final = re.compile(r"PATH|SSL_CERT_(FILE|DIR)|(?i:(https?|no)_proxy)")
 # Kill the tool when the agent dies. The shell checks the parent's PID, in case the agent died
 # before setpriv requested the signal.
 _TETHER: Final = ("--pdeathsig", "KILL", "/bin/sh", "-c", '[ "$PPID" = "$0" ] && exec "$@"')
-# What the agent's interpreter may need to start.
+# The environment variables that a Python subprocess may need in order to start.
 _FOR_PYTHON: Final = re.compile(r"PYTHON\w+|LD_LIBRARY_PATH")
 _POLICY: Final = Path("/etc/containers/policy.json")
-# No manifest has this digest, so skopeo refuses the destination without contacting it.
+# A destination that makes `skopeo copy` fail on purpose. No manifest has this digest, so skopeo
+# fails without connecting to the destination.
 _NOWHERE: Final = f"docker://localhost:0/nowhere@sha256:{'0' * 64}"
 # These errors come from steps after the signature policy check, so they show that the check passed.
 _POLICY_PASSED: Final = re.compile(
@@ -43,7 +45,10 @@ _MAX_ERROR: Final = 600
 
 
 class Tools:
-    """Runs the tools in `home`. Cancelling a call kills its process. Calls raise Unavailable."""
+    """Runs skopeo and umoci, with `home` as their home directory.
+
+    Cancelling a call kills its process. Failed calls raise Unavailable.
+    """
 
     def __init__(self, home: Path, insecure_registries: Collection[str]) -> None:
         self._home = home
@@ -76,9 +81,10 @@ class Tools:
                 yield process
 
     async def check_policy(self, reference: Reference, login: Login | None) -> None:
-        """Apply the host's signature policy, which older releases of the proxy ignore.
+        """Enforce the host's signature policy, which the image proxy of older skopeo ignores.
 
-        Only `skopeo copy` applies it there, so start a copy that fails right after the check.
+        In those skopeo releases, only `skopeo copy` checks the policy. This method starts a copy
+        that is set up to fail right after the check.
         """
         if await in_thread(self._accepts_anything):
             return
@@ -102,7 +108,7 @@ class Tools:
     async def unpack(
         self, work: Path, layer: LayerSource, lower: Sequence[Path], max_bytes: int
     ) -> None:
-        """Run the `unpack` program in `work`. Also raises ArchiveTooLarge."""
+        """Unpack a layer in the directory `work`. Raises Unavailable or ArchiveTooLarge."""
         command = [sys.executable, "-P", "-s", "-X", "utf8", "-m", unpack.__name__, _find("umoci")]
         command += [layer.diff_id, str(max_bytes), *map(str, lower)]
         env = _inherited(_FOR_PYTHON) | {"PYTHONPATH": _python_path()}
@@ -118,14 +124,14 @@ class Tools:
     def _access(
         self, reference: Reference, login: Login | None, prefix: str
     ) -> Iterator[tuple[list[str], list[int]]]:
-        """Yield skopeo's options for a registry, and the descriptors that they name."""
+        """Yield skopeo's options for a registry, and the file descriptors to pass to skopeo."""
         arguments = []
         if is_loopback(reference.registry) or reference.registry in self._insecure:
             arguments.append(f"{prefix}tls-verify=false")
         if login is None:
             yield [f"{prefix}no-creds", *arguments], []
             return
-        # In memory, so that not even a crash leaves credentials on disk.
+        # Keep the auth file in memory, so that not even a crash leaves credentials on disk.
         with os.fdopen(fd := syscalls.memfd_create("authfile"), "wb") as file:
             os.fchmod(fd, 0o600)
             file.write(login.authfile())
@@ -144,7 +150,7 @@ class Tools:
     async def _started(
         self, command: list[str], **options: Any
     ) -> AsyncIterator[asyncio.subprocess.Process]:
-        """Start a process that outlives neither the block nor the agent."""
+        """Start a process that is killed when the `with` block ends or the agent dies."""
         home = str(self._home)
         defaults: dict[str, Any] = {
             "stdin": asyncio.subprocess.DEVNULL,
@@ -167,7 +173,11 @@ class Tools:
 
 
 def kill(process: asyncio.subprocess.Process) -> None:
-    """Kill a process. `process.kill` could reap it, which asyncio would log as an unknown child."""
+    """Send SIGKILL to a subprocess.
+
+    `process.kill` is avoided because it can reap the child, which makes asyncio log a warning about
+    an unknown child.
+    """
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, signal.SIGKILL)
@@ -182,16 +192,19 @@ def _python_path() -> str:
 
 
 def error_summary(stderr: bytes, login: Login | None) -> str:
-    """Reduce a tool's output, which may quote a registry or an image, to one harmless line."""
+    """Reduce a tool's stderr to one short, printable line without credentials.
+
+    The output is untrusted, because it may quote a registry or an image.
+    """
     text = stderr.decode(errors="replace").strip().removeprefix("⨯")
     if match := re.search(r'level=fatal msg="(.*)"', text):
         text = re.sub(r'\\(["\\])', r"\1", match[1])
-    # `skopeo inspect` starts even its network errors with this.
+    # Drop a misleading prefix that `skopeo inspect` adds even to network errors.
     text = re.sub(r'^Error parsing image name "\S+": ', "", text)
     if login is not None:
         text = login.redact(text)
     if len(text) > _MAX_ERROR:
-        # Go puts the cause last.
+        # Cut out the middle, because Go programs put the root cause at the end of an error.
         text = f"{text[: _MAX_ERROR // 2]}…{text[-_MAX_ERROR // 2 :]}"
     return "".join(each if each.isprintable() else " " for each in text).strip()
 

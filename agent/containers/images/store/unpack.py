@@ -25,7 +25,8 @@ EXIT_TOO_LARGE: Final = 27
 _CLONE_NEWNS: Final = 0x20000
 _RSLAVE: Final = 0x84000
 _BLOBS: Final = Path("oci/blobs/sha256")
-# These features would make TREE depend on the inodes below it, or on options of later mounts.
+# Disable the overlayfs features that would make TREE depend on the inodes of lower layers, or on
+# options of later mounts.
 _SELF_CONTAINED: Final = ("index=off", "metacopy=off", "redirect_dir=off")
 
 

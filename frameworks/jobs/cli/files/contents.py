@@ -1,4 +1,4 @@
-"""Read and compare the archives of two versions."""
+"""Read and compare the file archives of two versions of a job."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MAX_TEXTS: Final = 50
 
 
 class Member(NamedTuple):
-    """A file, link or folder, and where its content is."""
+    """A file, link or folder in a tar archive, with the offset of its content."""
 
     kind: str
     digest: bytes
@@ -57,7 +57,7 @@ def _member(archive: IO[bytes], info: tarfile.TarInfo) -> Member:
 def compare(old: Contents, new: Contents) -> list[Json]:
     """List the changed, removed and added files, in this order."""
     changed = {name for name in old.keys() & new.keys() if old[name][:2] != new[name][:2]}
-    # A folder is worth a line only if it is empty.
+    # List an added or removed folder only if it is empty. Otherwise its files are listed.
     removed = old.keys() - new.keys() - _parents(old)
     added = new.keys() - old.keys() - _parents(new)
     changes: list[Json] = []

@@ -12,18 +12,21 @@ from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import Reference
 
 ANONYMOUS: Final = ""
-# The maximum number of proofs per image, since every short-lived token adds one. Dropping a proof
-# only costs another manifest request.
+# The maximum number of `Proof` entries per image, since every short-lived registry token adds one.
+# Dropping an entry only costs another manifest request.
 MAX_PROOFS: Final = 256
 
 
 @dataclass(frozen=True)
 class Proof:
-    """Evidence that a registry served `reference` to the login with this fingerprint."""
+    """Evidence that a set of credentials may read an image, because a registry served it.
+
+    `reference` is the requested image name, and `login` is the fingerprint of the credentials.
+    """
 
     reference: Reference
     login: str
-    # The digest of the index or manifest that was served. Format 1 did not record it.
+    # The digest of the index or manifest that was served. Store format 1 did not record it.
     source: str = field(default="", compare=False)
 
     def at(self, digest: str) -> Proof:
@@ -32,7 +35,7 @@ class Proof:
 
 @dataclass(frozen=True)
 class Layer:
-    """An unpacked layer. Its ID also covers the layers below it."""
+    """An unpacked image layer. `id` is a hash of this layer and all layers below it."""
 
     id: str
     size_bytes: int
@@ -43,8 +46,8 @@ class Record:
     """A stored image.
 
     Attributes:
-        proofs: Ordered from oldest to newest.
-        layers: Lowest first. An image from format 1 has a flattened tree instead.
+        proofs: The names and credentials for which a registry served the image, oldest first.
+        layers: The layers, lowest first. Empty for store format 1, which has one flattened tree.
         tenants: The users who had launched the image when the record was written.
     """
 
@@ -56,10 +59,10 @@ class Record:
     tenants: tuple[str, ...] = ()
 
     def is_readable_with(self, proof: Proof) -> bool:
-        """Return whether the holder of `proof` could download this image's blobs anyway.
+        """Return whether the credentials in `proof` could also download this image's blobs.
 
-        A manifest from another repository proves nothing: anyone can serve a manifest that names
-        these blobs.
+        A matching manifest from another repository is not enough, because anyone can serve a
+        manifest that names these blobs.
         """
         return any(
             each.login in (ANONYMOUS, proof.login)
@@ -68,7 +71,7 @@ class Record:
         )
 
     def names(self) -> Iterator[Proof]:
-        """Yield each proof, and the proofs by digest that it implies."""
+        """Yield the image's lookup keys: each `Proof` by its original name and by digest."""
         for each in self.proofs:
             yield from (each, each.at(self.digest), each.at(each.source or self.digest))
 
@@ -83,17 +86,17 @@ class Record:
         return replace(self, proofs=(*self.proofs, proof)[-MAX_PROOFS:])
 
     def untagged(self, proof: Proof) -> Record:
-        """Return the record with the proof for a moved tag replaced by a proof for its digest."""
+        """Return a copy that grants `proof` access by digest only, because its tag has moved."""
         rest = replace(self, proofs=tuple(each for each in self.proofs if each != proof))
         return rest.with_proof(proof.at(self.source_digest(proof)))
 
     def parts(self) -> tuple[Layer, ...]:
-        """Return the units of disk space: the layers, or the flattened tree."""
+        """Return the image's layers, counting a flattened image as a single layer."""
         return self.layers or (Layer(self.digest, self.size_bytes),)
 
 
 class Catalog:
-    """Records, their times of last use and their tenants, by digest."""
+    """The in-memory index of stored images, with each image's tenants and time of last use."""
 
     def __init__(self) -> None:
         self.records: dict[str, Record] = {}
@@ -102,7 +105,7 @@ class Catalog:
         self._by_proof: dict[Proof, Record] = {}
 
     def find(self, proof: Proof) -> Record | None:
-        """Return the image that this name and login last resolved to."""
+        """Return the image that the name and credentials in `proof` last resolved to."""
         return self._by_proof.get(proof)
 
     def put(self, record: Record, used_at: float) -> None:
@@ -120,7 +123,7 @@ class Catalog:
             self._by_proof.pop(proof, None)
 
     def readable(self, digest: str, proof: Proof) -> Record | None:
-        """Return an image if it is stored and a pull with `proof` may reuse it."""
+        """Return a stored image, or None if it is missing or `proof` gives no access to it."""
         record = self.records.get(digest)
         return record if record is not None and record.is_readable_with(proof) else None
 
@@ -129,7 +132,7 @@ class Catalog:
         return [each for each in self.records.values() if each.is_readable_with(proof)]
 
     def reusable_layers(self, ids: Sequence[str], proof: Proof) -> list[Layer]:
-        """Return the lowest layers among `ids` that a pull need not download."""
+        """Return the layers at the start of `ids` that are stored and accessible with `proof`."""
         known = {each.id: each for record in self.readable_with(proof) for each in record.layers}
         return [known[each] for each in takewhile(known.__contains__, ids)]
 
@@ -181,5 +184,6 @@ class Catalog:
         return min(candidates, key=rank, default=None)
 
     def _charged(self, record: Record) -> set[str]:
-        # Format 1 recorded no tenants, so its images count as one tenant's until they are launched.
+        # Store format 1 recorded no tenants. Charge such an image to a placeholder tenant until
+        # someone launches it.
         return self.tenants[record.digest] or {""}

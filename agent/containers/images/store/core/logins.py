@@ -1,4 +1,4 @@
-"""Selection of one registry login from a Docker config.json."""
+"""Selection of a registry's credentials from a Docker config.json."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ class Login:
     identity_token: str = ""
 
     def authfile(self) -> bytes:
-        """Build a file for skopeo that has this login and nothing else of the original."""
+        """Return the content of a skopeo auth file that holds only these credentials."""
         entry = {"auth": base64.b64encode(self.pair).decode(), "identitytoken": self.identity_token}
         return json.dumps({"auths": {self.registry: entry}}).encode()
 
     def fingerprint(self, salt: str) -> str:
-        """Return an identifier that is stored in place of the login."""
+        """Return a salted hash that identifies the credentials without revealing them."""
         parts = [self.registry, self.pair.hex(), self.identity_token]
         return hmac.new(salt.encode(), json.dumps(parts).encode(), "sha256").hexdigest()
 
@@ -50,7 +50,7 @@ def decode_config(data: bytes, source: str) -> Any:
 
 
 def select_login(config: object, reference: Reference, source: str) -> Login | None:
-    """Return the most specific login for an image, if there is one. Raises InvalidValue."""
+    """Return the credentials that best match an image's name, or None. Raises InvalidValue."""
     try:
         return _select(config, reference)
     except ValueError as error:
@@ -90,7 +90,8 @@ def _best_match(entries: object, field: str, reference: Reference) -> object:
 def _scope(key: str) -> str:
     _, scheme, rest = key.strip().rpartition("://")
     host, _, path = rest.partition("/")
-    # The path of a URL is an API version, as in https://index.docker.io/v1/.
+    # Ignore the path if the key is a URL, such as https://index.docker.io/v1/. That path is an API
+    # version, not a repository.
     return f"{canonical_registry(host)}/{'' if scheme else path}".rstrip("/")
 
 
@@ -105,7 +106,8 @@ def _login(entry: dict[str, Any], registry: str) -> Login:
             raise ValueError(f"the entry for {registry} needs auth, or username and password")
         return Login(registry, f"{user}:{password}".encode(errors="replace"), token)
     try:
-        # `echo USER:PASSWORD | base64` wraps its output and encodes a final newline.
+        # Tolerate the output of `echo USER:PASSWORD | base64`, which is line-wrapped and encodes a
+        # final newline.
         pair = base64.b64decode("".join(auth.split()), validate=True).rstrip(b"\r\n")
     except ValueError:
         pair = b""

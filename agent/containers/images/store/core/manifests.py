@@ -18,7 +18,7 @@ _MAX_CONFIG_BYTES: Final = 4 * 2**20
 _CONFIG_TYPES: Final = (
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
-    # Early builders wrote these.
+    # Old image builders wrote the following media types.
     "application/octet-stream",
     "",
     None,
@@ -50,7 +50,7 @@ class Blob:
 
 @dataclass(frozen=True)
 class Manifest:
-    """The manifest of one platform. `layers` starts with the lowest."""
+    """An image's manifest for one platform. `layers` starts with the base layer."""
 
     digest: str
     config: Blob
@@ -76,7 +76,10 @@ def digest_of(data: bytes, algorithm: str = "sha256") -> str:
 
 
 def select_entries(data: bytes, platform: Platform) -> list[str]:
-    """Return the digests that an index lists for `platform`, best first, or [] for a manifest."""
+    """Return the digests that an image index lists for `platform`, best match first.
+
+    Returns [] if `data` is a single manifest rather than an index.
+    """
     index = _document("manifest", data)
     if "manifests" not in index:
         return []
@@ -88,7 +91,7 @@ def select_entries(data: bytes, platform: Platform) -> list[str]:
         if not _is_artifact(entry):
             offered.setdefault("/".join(parts).rstrip("/"), []).append(entry.get("digest"))
     needed = f"linux/{platform.architecture}"
-    # An entry without a platform suits all.
+    # The final "" matches index entries that name no platform, which can run anywhere.
     wanted = (*(f"{needed}/{each}".rstrip("/") for each in platform.variants), "")
     if found := [digest for name in wanted for digest in offered.get(name, ())]:
         return [_digest("manifests[].digest", each) for each in found]
@@ -128,8 +131,8 @@ def parse_layers(manifest: Manifest, config: bytes) -> list[LayerSource]:
         raise InvalidValue("rootfs.diff_ids", len(diff_ids), reason)
     chain, found = hashlib.sha256(), []
     for diff_id, blob in zip(diff_ids, manifest.layers, strict=True):
-        # Unlike an OCI chain ID, this also hashes the first diff ID, so that no single layer can
-        # have the ID of a stack.
+        # Unlike an OCI chain ID, the ID of the first layer is also a hash of its diff ID.
+        # Otherwise, a crafted layer could have the same ID as a stack of layers.
         chain.update(f"{_digest('rootfs.diff_ids[]', diff_id)} ".encode())
         found.append(LayerSource(chain.hexdigest(), diff_id, blob))
     return found
@@ -155,7 +158,7 @@ def parse_settings(data: bytes) -> ImageConfig:
     return ImageConfig(
         entrypoint=strings("Entrypoint"),
         cmd=strings("Cmd"),
-        # As in Docker, a name without a value is unset.
+        # As in Docker, a variable without "=" is left unset.
         env={name: value for name, equals, value in variables if name and equals},
         user=_string("User", config.get("User")),
         working_dir=_string("WorkingDir", config.get("WorkingDir")),

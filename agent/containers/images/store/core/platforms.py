@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
-# By `uname -m`: the OCI architecture and the variants that every such CPU runs, best first.
+# Maps `uname -m` to the OCI architecture and the variants that every such CPU runs, best first.
 _BASELINES: Final = {
     "x86_64": ("amd64", ("", "v1")),
     "aarch64": ("arm64", ("v8", "")),
@@ -14,7 +14,7 @@ _BASELINES: Final = {
     "i686": ("386", ("",)),
     "loongarch64": ("loong64", ("",)),
 }
-# What each x86-64 microarchitecture level adds, as /proc/cpuinfo names it.
+# The CPU flags that each x86-64 microarchitecture level adds, as named in /proc/cpuinfo.
 _X86_LEVELS: Final = {
     "v2": "cx16 lahf_lm pni popcnt sse4_1 sse4_2 ssse3",
     "v3": "abm avx avx2 bmi1 bmi2 f16c fma movbe xsave",
@@ -31,7 +31,11 @@ class Platform:
 
 
 def platform_of(machine: str, cpu_flags: Collection[str] = ()) -> Platform:
-    """Describe a CPU. Lower levels come first, so that a gang on mixed CPUs runs one build."""
+    """Return the image platform for a CPU.
+
+    Lower x86-64 levels are preferred, so that a gang's members run the same build on different
+    CPUs.
+    """
     architecture, baseline = _BASELINES.get(machine, (machine, ("",)))
     variants = list(baseline)
     for level, needed in _X86_LEVELS.items():

@@ -89,7 +89,10 @@ def canonical_registry(address: str) -> str:
 
 
 def is_loopback(registry: str) -> bool:
-    """Decide by spelling alone, because a tenant may control what a name resolves to."""
+    """Return whether a registry is localhost or a loopback address.
+
+    Host names are not resolved, because a tenant may control their DNS records.
+    """
     host = registry.partition(":")[0]
     try:
         return host == "localhost" or ipaddress.IPv4Address(host).is_loopback

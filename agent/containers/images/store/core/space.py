@@ -17,7 +17,7 @@ _RESERVED_FRACTION: Final = 0.05
 
 @dataclass(frozen=True)
 class Space:
-    """A file system's capacity. Both inode counts are 0 if it has no such limit."""
+    """A file system's total and free space. Both inode counts are 0 if inodes are unlimited."""
 
     total_bytes: int
     free_bytes: int
@@ -25,7 +25,7 @@ class Space:
     free_inodes: int
 
     def lacks_headroom(self, headroom: float, incoming_bytes: int = 0) -> bool:
-        """Return whether to remove an image."""
+        """Return whether free space or inodes are low enough that an image should be evicted."""
         return headroom > 0 and (
             self.is_full()
             or self.free_bytes - incoming_bytes < headroom * self.total_bytes
@@ -33,7 +33,7 @@ class Space:
         )
 
     def is_full(self) -> bool:
-        """Return whether pulls must stop."""
+        """Return whether free space or inodes are below the reserve that image pulls must leave."""
         min_inodes = min(_RESERVED_INODES, _RESERVED_FRACTION * self.total_inodes)
         return self.lacking_bytes(0) > 0 or self.free_inodes < min_inodes
 
@@ -44,9 +44,10 @@ class Space:
 
 
 def greediest(pulls: Sequence[tuple[str, int]]) -> int:
-    """Return the index of the pull to fail, given each running pull's tenant and bytes.
+    """Return the index of the image pull to abort when the disk is full.
 
-    It is the largest pull of the tenant whose pulls take the most space.
+    `pulls` holds (tenant, bytes) pairs. The function finds the tenant with the most bytes in total,
+    and chooses that tenant's largest pull.
     """
     totals: Counter[str] = Counter()
     for tenant, size in pulls:
