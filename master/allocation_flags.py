@@ -61,7 +61,7 @@ def above_zero(value: float) -> None:
 
 
 def zero_or_a_second(value: float) -> None:
-    """Validate that a duration is off or at least one second."""
+    """Validate that a duration is 0 (disabled) or at least one second."""
     if value and not value >= 1:
         raise ValueError("must be 0 or at least 1s")
 

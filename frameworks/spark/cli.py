@@ -53,7 +53,7 @@ _PROPERTY_OPTIONS: Final = {
     ),
 }
 _SIZE_OPTIONS: Final = ("--driver-memory", "--executor-memory")
-# spark-submit options that are passed on.
+# Options that are passed through to spark-submit.
 _PASSED: Final = (
     *("--archives", "--class", "--driver-class-path", "--driver-cores", "--driver-java-options"),
     *("--driver-library-path", "--driver-memory", "--exclude-packages", "--files", "--jars"),
@@ -332,7 +332,7 @@ def _for_spark(option: str, value: str) -> str:
 def _properties(
     spark: Installation, options: dict[str, Any], *, use_defaults: bool
 ) -> dict[str, str]:
-    """Merge the environment, the files, --conf and the options, with spark-submit's precedence."""
+    """Merge Spark properties from the environment, files and options, as spark-submit does."""
     from frameworks.runtime.java_properties import read_properties
     from frameworks.spark import shared
     from frameworks.spark.core.settings import environment_conf, ignored_properties
@@ -374,7 +374,7 @@ def _shared_cluster(
         return None
     if found is None:
         raise InvalidValue("--state-dir", str(directory), "has no running cluster; see `spark up`")
-    # A worker fetches uploads only when it starts.
+    # A running cluster cannot take new uploads, because workers fetch uploads only at startup.
     if uploads and state_dir is not None:
         reason = "must be given to `spark up` instead; on its cluster, use --py-files or --files"
         raise InvalidValue("--upload", uploads[0], reason)

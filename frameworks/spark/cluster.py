@@ -90,7 +90,8 @@ class SparkCluster:
         self.applications: dict[Application, str] = {}
         self.was_used = False
         self.ui_url = ""
-        # Remove the PYTHONPATH property, which would replace the path to the executors' uploads.
+        # Take the user's PYTHONPATH out of the Spark properties. As a property, it would override
+        # the PYTHONPATH through which executors find uploaded files.
         self._python_path = self.conf.pop(settings.PYTHON_PATH, "") if options.uris else ""
         self._ui_port = options.ui_port or settings.UI_PORT.of(conf)
         self._sizing = sizing = settings.Sizing.of(self.conf, python=options.python)
@@ -223,7 +224,8 @@ class SparkCluster:
         return WorkerCommand(argv, {}, env, uris)
 
     def _out_of_memory(self, name: str, reason: str) -> None:
-        # The JVM enforces the heap's limit itself, so the excess is outside the heap.
+        # The JVM enforces the heap limit itself, so an out-of-memory kill is due to memory outside
+        # the heap. Advise raising the overhead, not the heap size.
         self._warn(
             f"{OUT_OF_MEMORY} on {name} ({reason}): raise {settings.OVERHEAD.name}, now "
             f"{self._sizing.overhead_mb(self._heap_mb)}m, with --conf of "

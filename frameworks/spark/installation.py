@@ -41,9 +41,10 @@ class Installation:
         return str(self.home / "bin" / name)
 
     def command(self, name: str, variables: Mapping[str, str]) -> list[str]:
-        """Return a command that runs a program with `variables`, whatever spark-env.sh sets.
+        """Return a command that runs a Spark program, with `variables` overriding spark-env.sh.
 
-        It needs `environment`. The variables appear in the process list.
+        Run the command with the variables from `environment`. The values in `variables` are visible
+        in the process list.
         """
         return [
             "bash",

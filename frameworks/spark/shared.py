@@ -36,7 +36,7 @@ log = logs.get("spark")
 
 STATE_VARIABLE: Final = "MESOS_PY_SPARK_STATE_DIR"
 DEFAULTS_FILE: Final = "spark-defaults.conf"
-# Lines that every running driver copies to its stderr.
+# The cluster's warning log. Every running Spark driver copies new lines to its own stderr.
 WARNINGS_FILE: Final = "spark-conf/warnings.log"
 _CONF_DIR: Final = "spark-conf"
 _ENV_FILE: Final = "env.sh"
@@ -159,9 +159,10 @@ def _write_client_files(spark: Installation, conf: Mapping[str, str], directory:
 
 
 def _site_script(spark: Installation, variables: Mapping[str, str], directory: Path) -> str:
-    """Return a spark-env.sh that runs the user's, and shows the cluster's warnings to a driver.
+    """Return a spark-env.sh that sources the user's spark-env.sh and tails the warning log.
 
-    Spark's master cannot send a message to a driver. The shell that sources this becomes its JVM.
+    The Spark master cannot send a warning to a driver. The output of `tail` reaches the driver's
+    stderr, because the shell that sources this script then execs the driver's JVM.
     """
     site = shlex.quote(str(user_conf_dir(spark) / SITE_FILE))
     follow = shlex.join(["tail", "-n", "0", "-f", str(directory / WARNINGS_FILE)])

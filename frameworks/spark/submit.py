@@ -51,7 +51,7 @@ class _Warnings:
         click.echo(f"mesos-py: {text}", err=True)
 
     def conclude(self, code: int) -> None:
-        """Repeat the last memory kill after a failure, whose stack traces have buried it."""
+        """Repeat the last out-of-memory warning on failure, because stack traces may hide it."""
         if code and self._memory_kill:
             self.show(self._memory_kill)
 
@@ -116,7 +116,8 @@ def run_shared(
     warnings = _Warnings()
     for text in settings.count_warnings(merged):
         warnings.show(text)
-    # Appending starts at the end, and creates the file for a cluster of release 0.2.0.
+    # Mode "a+" skips old warnings by starting at the end of the file. It also creates the file,
+    # which a cluster started by mesos-py 0.2.0 lacks.
     with (
         (state_dir / shared.WARNINGS_FILE).open("a+") as file,
         temporary_directory(_PREFIX) as directory,
@@ -151,7 +152,7 @@ def _run_driver(
     variables = client_environment(spark, conf)
     argv = [*spark.command("spark-submit", variables), "--master", conf["spark.master"]]
     argv += ["--properties-file", str(path), *arguments]
-    # SIGTERM lets the driver remove its scratch directories.
+    # If this process dies, the driver gets SIGTERM, so that it can remove its scratch directories.
     driver = subprocess.Popen(tethered(argv, term=True), env=os.environ | variables)
     try:
         while not _has_exited(driver, POLL_S):

@@ -29,7 +29,7 @@ from mesos_py.errors import MesosPyError
 MODULE: Final = "frameworks.spark.worker"
 # A JSON object; see `SparkCluster._command`.
 SETTINGS_VARIABLE: Final = "MESOS_PY_SPARK_WORKER"
-# Keeps our files in the sandbox apart from uploaded ones.
+# The sandbox subdirectory that keeps the worker's own files apart from uploaded files.
 _OWN_DIR: Final = ".spark"
 _SIGNALS: Final = {signal.SIGTERM, signal.SIGCHLD}
 _POLL_S: Final = 0.5
@@ -63,7 +63,7 @@ def _check_reachable(url: str) -> None:
 
 
 def _declare_resources(given: dict[str, Any], path: Path) -> dict[str, str]:
-    """Write the addresses of the worker's resources to `path`, and return their properties."""
+    """Write the worker's Spark resources file to `path`, and return the matching properties."""
     found = {TASK_RESOURCE: [given["name"]]}
     for name, count in given["devices"].items():
         found[name] = addresses(containers.cluster_name(name), count, os.environ)

@@ -193,7 +193,7 @@ class Engine:
             node_plan, infeasible = self._plan(jobs, nodes, now_s, wall_s)
             self._update_drains(nodes, node_plan, now_s, wall_s)
             self._start(node_plan.starts, now_s, wall_s)
-            # A deferred update is sent in the next round.
+            # Demand updates are rate-limited. If this update is deferred, the next round sends it.
             self._demand.update(lambda: self._needs(node_plan, now_s, wall_s), now_s)
             self._update_comments(jobs, infeasible)
             self._update_demand(node_plan, now_s)
@@ -436,10 +436,10 @@ class Engine:
         return resources_for(size, self._backend.overhead_mb)
 
     def _needs(self, node_plan: Plan, now_s: float, wall_s: float) -> list[Need]:
-        """Return the demand to declare: the nodes in use, then those that waiting jobs lack."""
+        """Return the demand to declare to the master: nodes in use, then nodes for queued jobs."""
         missing = shortfalls(node_plan, self._limits(now_s), self._lifetimes_s(wall_s))
-        # If nodes are missing, declare idle nodes too, or the master counts them as meeting the
-        # need.
+        # When asking for more nodes, declare the idle nodes too. Otherwise the master would count
+        # the idle nodes' resources towards the new request.
         members = list(self._pool) if missing else self._in_use(node_plan)
         avoid, per_agent = self._pool.avoided(now_s), int(self._backend.one_per_agent)
         return held_needs("batch nodes", members) + [

@@ -12,7 +12,8 @@ from mesos_py import MesosPyError
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.formats import FORMAT_KEY, pop_format
 
-# Version 2 adds `reserved` and `deadline_s` to nodes. It is written only while a node has them.
+# Format 2 adds the node fields `reserved` and `deadline_s`. The file is written in format 2 only
+# while some node uses one of these fields.
 FORMAT: Final = 2
 
 

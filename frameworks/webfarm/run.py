@@ -66,7 +66,7 @@ KILL_GRACE_S: Final = 20.0
 # Filter duration for maintenance inverse offers, long enough to vacate the machine.
 MAINTENANCE_FILTER_S: Final = 600.0
 _MAX_PORT_CANDIDATES: Final = 256
-# How long an agent whose offer was unusable stays out of the declared needs.
+# After an unusable offer, the farm's resource requests exclude that agent for this long.
 _AVOID_S: Final = 600.0
 # Periodic reconciliation recovers lost status updates.
 _RECONCILE_S: Final = 15.0
@@ -484,7 +484,7 @@ class Wrapper:
         elif not more and self._demand:
             self._client.set_needs_offers(False)
         self._demand = more
-        # A deferred update is sent in the next round.
+        # Demand updates are rate-limited. If this update is deferred, the next round sends it.
         self._reporter.update(lambda: self._farm.needs(now_s), now_s)
         each = self._settings.rules.each
         self._client.state_waiting([("web servers", each, more)] if more else [])

@@ -20,11 +20,13 @@ _KEPT: Final = ("held", "booked", "gpu-only")
 
 
 class Gate:
-    """The `ClaimGate` of the built-in allocators. `Headroom.begin` must have been called.
+    """The built-in `ClaimGate`, which checks a transaction's tasks against the allocation rules.
+
+    Call `Headroom.begin` before creating a gate.
 
     Args:
         preempting: The agents on which the framework's transactions have preempted tasks.
-        on_claimed: Receives each allocation, with the name of the need that it serves.
+        on_claimed: Called with each allocation and the name of the `Need` that it serves.
     """
 
     def __init__(
@@ -49,10 +51,11 @@ class Gate:
         self._now_s = now_s
         self._ends_s = math.inf
         self._need_name = ""
-        # The need name and task end time for which `check` last selected the usable bookings.
+        # The `Need` name and task end time for which `check` last selected the bookings that the
+        # transaction may use.
         self._opened: tuple[str, float] | None = None
         self._deficit: Quantities = {}
-        # For each agent, the need name and the resources of every task charged so far.
+        # By agent ID, the `Need` name and resources of each task charged to this transaction.
         self._charged: dict[str, list[tuple[str, Resources]]] = {}
 
     def excludes(self, agent_id: str) -> Skip | None:
@@ -76,7 +79,7 @@ class Gate:
         self._need_name = name
 
     def is_open(self, booking: Booking) -> bool:
-        """Return whether the tasks being claimed may use a booking's resources."""
+        """Return whether the transaction's tasks may use the resources of `booking`."""
         if booking.is_for(self.contender, self._need_name):
             limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
             return limit_s is None or self._ends_s <= self._now_s + limit_s
@@ -87,7 +90,7 @@ class Gate:
         return booking.is_left_to(self.contender)
 
     def is_booked(self, agent_id: str) -> bool:
-        """Return whether a pass has placed the tasks being claimed on an agent."""
+        """Return whether the allocator has booked resources on an agent for the current tasks."""
         bookings = self._headroom.calendar.on(agent_id)
         return any(each.is_for(self.contender, self._need_name) for each in bookings)
 
@@ -141,7 +144,7 @@ class Gate:
         return quota.breaks_guarantee(tenant.role, tenant.resources.scalars, self.contender.role)
 
     def claimed(self, agent_id: str, resources: Resources) -> None:
-        # An earmark collects resources without calling `charge`. Report such resources under the
-        # current need.
+        # A transaction that preempts tasks collects the freed resources without calling `charge`,
+        # so `_charged` has no entry. Attribute those resources to the current `Need`.
         for name, amount in self._charged.pop(agent_id, None) or [(self._need_name, resources)]:
             self._on_claimed(Grant(*self.contender.pair, agent_id, amount), name)

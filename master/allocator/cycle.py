@@ -44,8 +44,8 @@ def skip_code(
 ) -> str:
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
-        # If the part has no GPUs, `Headroom` has already reduced it to the surplus that CPU work
-        # may use.
+        # A framework without GPU support may use a GPU agent's surplus CPUs and memory. If `part`
+        # has no GPUs, `Headroom` has already reduced `part` to that surplus.
         is_surplus = contender.uses_gpu_surplus and "gpus" not in part.whole.plain.scalars
         if not is_surplus:
             return "gpu-only"
@@ -165,7 +165,7 @@ class Cycle:
     def _deliver(
         self, agent: AgentRow, free: Resources, stage: Stage
     ) -> Generator[Outcome, None, Resources]:
-        """Grant an agent's ready bookings to their owners, and return what remains free."""
+        """Grant an agent's ready bookings to their frameworks, and return what remains free."""
         for booking in self._headroom.offerable(agent, stage):
             owner = booking.owner
             limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
@@ -223,7 +223,7 @@ class Cycle:
     def _taker_by_targets(
         self, agent: AgentRow, whole: Part, contenders: Collection[Contender] | None
     ) -> Contender | None:
-        """Return the framework that a plan would give all of the agent's free resources, if any."""
+        """Return the framework that gets all free resources under the resource plan, if any."""
         free = whole.resources
         try:
             first = self._headroom.whole_taker(self._sorter, agent, free, contenders)
@@ -231,7 +231,7 @@ class Cycle:
                 return None
             return None if skip_code(first, agent, free, whole, self._now_s) else first
         except Exception:
-            # `_run_stages` reads the same records next, and reports the broken record.
+            # Ignore the error here. `_run_stages` reads the same records next and reports it.
             return None
 
     def _find_winner(
@@ -256,8 +256,8 @@ class Cycle:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
             if length_s is not None and (contender, agent_id, length_s) in self._backfills:
-                # This grant would be merged with the backfill grant, although only this grant uses
-                # the short-task share.
+                # The framework already has a backfill grant here with the same time limit. The two
+                # grants would be merged, but only one may count against the short-task share.
                 continue
             try:
                 part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)

@@ -80,8 +80,8 @@ MAX_AGENTS: Final = 600
 # Delay before revisiting an agent that was only partly granted because of `max_offer`.
 NEXT_PART_S: Final = 0.02
 MAX_EXPLAINED_NEEDS: Final = 5
-# With more than MANY_WAITS waiting needs, `explain` reuses the result of a pass to bound its cost.
-# The result may be REUSE_PER_WAIT_S older for each waiting need.
+# A scheduling pass over a long queue is slow. With more than MANY_WAITS queue entries, `explain`
+# caches the result of a pass for REUSE_PER_WAIT_S per entry.
 MANY_WAITS: Final = 20
 REUSE_PER_WAIT_S: Final = 0.01
 
@@ -89,11 +89,11 @@ REUSE_PER_WAIT_S: Final = 0.01
 class Engine(Allocator):
     """Base allocator that implements everything except the ordering of frameworks.
 
-    Subclasses supply the order through `make_ranking`. On each agent, frameworks are granted, in
-    that order, everything that `Headroom` allows. The bookings of the `Scheduler` come first.
+    On each agent, the resources that `Scheduler` has booked are granted first. Each framework then
+    gets all that `Headroom` allows, in the order that the subclass's `make_ranking` defines.
     """
 
-    # See `Ranking`.
+    # Whether frameworks are ordered by priority or by lottery. See `Ranking`.
     by_priority: ClassVar[bool] = False
     by_chance: ClassVar[bool] = False
     headroom_class: ClassVar[type[Headroom]] = Headroom
@@ -115,7 +115,7 @@ class Engine(Allocator):
         self._gate_class = Gate
         self._explained: Pass | None = None
         self._now_s = -math.inf
-        # Whether resources were freed since the last pass.
+        # Whether resources were freed since the last scheduling pass.
         self._has_freed = False
         # Changes since the last cycle. Dicts serve as ordered sets.
         self._dirty: dict[str, None] = {}
@@ -139,18 +139,19 @@ class Engine(Allocator):
         """
 
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
-        """Return whether `one` has the priority to preempt `other`.
+        """Return whether `one` has the priority to preempt `other`. The default is false.
 
-        If so, `one` goes ahead of the bookings of `other`, but preempts tasks only with
-        `AllocatorOptions.preempt`. The relation must be asymmetric, free of side effects and valid
-        for frameworks that have been removed. The result is always false by default.
+        If so, `one` may take resources that are booked for `other`. Running tasks are preempted
+        only if `AllocatorOptions.preempt` is also set.
+
+        An override must be asymmetric, have no side effects, and accept removed frameworks.
         """
         return False
 
     def make_policy(
         self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
     ) -> Policy:
-        """Build the policy, including the shares, for a pass over the given waiting needs."""
+        """Build the `Policy`, including fair shares, for one scheduling pass over `waits`."""
         reach = self.scheduler.reach_index.at(now_s)
         return Policy(self.options, self.roster, view, reach, self._ranking, waits, now_s)
 
@@ -173,7 +174,7 @@ class Engine(Allocator):
         return entitled
 
     def _lacking(self, view: ClusterView, framework_id: str, role: str) -> dict[str, int]:
-        """Return by how much a framework's needs in a role exceed its holdings."""
+        """Return the resources that a framework has requested in a role but does not hold."""
         total: dict[str, int] = {}
         for need in self.roster.roles[role].members[framework_id].needs:
             add(total, need.resources.scalars, need.count)
@@ -183,7 +184,7 @@ class Engine(Allocator):
 
     def tell(self, event: Event) -> None:
         self.scheduler.is_stale = True
-        # The most frequent events are tested without a class pattern, which is slow.
+        # Test the most frequent events with `isinstance`, which is faster than a `match` statement.
         if isinstance(event, Freed):
             if event.agent_id in self._agents:
                 self._dirty[event.agent_id] = None
@@ -351,7 +352,7 @@ class Engine(Allocator):
         return list(grants.values())
 
     def _begin(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
-        """Bring the accounts and the calendar up to date for a cycle or a transaction."""
+        """Update resource accounting and bookings before an allocation cycle or a transaction."""
         headroom, self._now_s = self._headroom, now_s
         headroom.now_s = now_s
         if changed := self.scheduler.timeline.advance(now_s):
@@ -366,8 +367,8 @@ class Engine(Allocator):
 
     def _update_calendar(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
         scheduler = self.scheduler
-        # Run a pass before a transaction too, so that the transaction cannot take newly freed
-        # resources ahead of waiting needs.
+        # Run a scheduling pass before a transaction too. Otherwise the transaction could take newly
+        # freed resources ahead of tasks that are already waiting.
         if is_cycle or (self._has_freed and scheduler.waits):
             self._has_freed = False
             for agent_id in scheduler.update(view, self._headroom, now_s, may_preempt=is_cycle):
@@ -477,7 +478,7 @@ class Engine(Allocator):
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
-        """Return the result of a dry-run pass, reusing a recent result if the queue is long."""
+        """Return a dry run of the scheduling pass, reusing a recent one if the queue is long."""
         done, size = self._explained, len(self.scheduler.waits)
         is_recent = done is not None and now_s < done.model.now_s + size * REUSE_PER_WAIT_S
         if done is None or not is_recent or any(w.since_s >= done.model.now_s for w in waits):
@@ -486,10 +487,11 @@ class Engine(Allocator):
         return done
 
     def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
-        """Run a pass on a copy of the accounts, to explain its verdicts."""
+        """Run a scheduling pass on a copy of the accounting state, to explain why tasks wait."""
         rules = self._dry_run_rules(view)
         rules.now_s = now_s
-        # The waits date from the last cycle, and a framework may have left its role since.
+        # The queue dates from the last allocation cycle. Skip the entries of frameworks that have
+        # left their role since then.
         waits = [
             wait
             for wait in self.scheduler.current(rules, now_s)
@@ -507,7 +509,10 @@ class Engine(Allocator):
         return self._with_next_calendar(self._dry_run_rules(view), view, now_s)
 
     def _with_next_calendar(self, headroom: Headroom, view: ClusterView, now_s: float) -> Headroom:
-        """Load the bookings of the next cycle, or those of the last cycle if the queue is long."""
+        """Load the next allocation cycle's bookings into `headroom`.
+
+        Predicting the bookings is slow for a long queue, so the last cycle's are used in that case.
+        """
         calendar = self.scheduler.calendar
         if len(self.scheduler.waits) <= MANY_WAITS:
             calendar = self.scheduler.next_calendar(view, headroom, now_s)

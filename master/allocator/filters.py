@@ -53,7 +53,7 @@ class Filters:
         self._live = 0
         self._heap: list[tuple[float, int, Refusal, FilterTable]] = []
         self._numbers = count()
-        # By agent ID, the tables that have filters for the agent, keyed by their identity.
+        # By agent ID, the tables that have offer filters for that agent, keyed by `id(table)`.
         self._tables: dict[str, dict[int, FilterTable]] = {}
 
     def __len__(self) -> int:

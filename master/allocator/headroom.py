@@ -30,9 +30,11 @@ from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-# The stages in which an agent is offered, in order: ready bookings without and with a binding time
-# limit, unmet role guarantees, the two stages of a plan, resources for tasks of any duration, and
-# the short-task share. Transactions use "claim", which is "long" without the cap on offer sizes.
+# An agent's free resources are offered in stages, in the order below. "booked" and "backfill"
+# deliver ready bookings, and "backfill" imposes a time limit. "owed" serves unmet role guarantees.
+# "poll" and "target" apply only under a resource plan. "long" is for tasks of any duration, and
+# "short" offers the short-task share. Transactions use "claim", which is "long" without the cap on
+# offer sizes.
 Stage: TypeAlias = Literal["booked", "backfill", "owed", "poll", "target", "long", "short", "claim"]
 BOOKED_STAGES: Final = ("booked", "backfill")
 # No task can run without these, so a zero cap on either blocks the whole offer.
@@ -40,11 +42,13 @@ ESSENTIAL: Final = ("cpus", "mem")
 
 
 class Part(NamedTuple):
-    """The portion of an agent's free resources that may be granted to one contender.
+    """The portion of an agent's free resources that may be granted to one framework and role.
 
-    `max_task_s` limits task duration (None means no limit). `whole` also includes the contender's
-    earlier grants on the agent in this cycle. `code` is the skip code of the rule that withheld the
-    rest, or "". `booking` is the booking that the part delivers.
+    Attributes:
+        code: The skip code of the rule that withheld the other free resources, or "".
+        max_task_s: The maximum task duration, or None for no limit.
+        whole: `resources` plus the framework's earlier grants on the agent in this cycle.
+        booking: The booking that this grant fulfils, if any.
     """
 
     resources: Resources
@@ -55,7 +59,7 @@ class Part(NamedTuple):
 
     @property
     def backfill(self) -> bool:
-        """Whether the duration limit comes from a future booking."""
+        """Whether the task duration is limited because other work needs the resources later."""
         return self.booking is not None and self.booking.is_backfill
 
 
@@ -95,7 +99,8 @@ class Headroom:
         self.unready: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
         self.claim_ends_s = math.inf
-        # The free CPUs that belong to paused tasks, if any role has a guarantee.
+        # The CPUs that appear free but belong to paused tasks. They are counted only if some role
+        # has a guarantee.
         self._on_loan = 0
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
@@ -154,9 +159,10 @@ class Headroom:
             self.quota.begin(view, self._free_totals.pools(), self._reserved.by_role())
 
     def load(self, calendar: Calendar) -> None:
-        """Withhold the booked resources from offers, and charge them to their owners.
+        """Withhold booked resources from offers, and count them as used by their frameworks.
 
-        The charge keeps grants on other agents from using up the limit that a booking needs.
+        Otherwise, grants on other agents could take a role to its limit, and the role could no
+        longer use its booking.
         """
         self._on_loan = 0
         for agent_id, cpus in self.holds.lent.items() if self.quota.guarantees else ():
@@ -171,7 +177,7 @@ class Headroom:
             self._charge_bookings(self.calendar, 1)
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
-        """Return an independent copy, on which `begin` has been called."""
+        """Return an independent copy for a dry run. The caller does not have to call `begin`."""
         headroom = Headroom(self.options, self._roster, self._agents, self.admission.copy())
         headroom.now_s = self.now_s
         headroom.begin(view, ())
@@ -199,17 +205,17 @@ class Headroom:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
-        """Count the CPUs that a pass borrows from paused tasks as free.
+        """Count CPUs borrowed from paused tasks as free in the quota accounting.
 
-        A negative `cpus` undoes the loan. The CPUs stay charged to the paused task's role, so that
-        no limit keeps the task from resuming.
+        A negative `cpus` undoes the loan. The CPUs also stay charged to the paused task's role, so
+        that the role's limit cannot keep the task from resuming.
         """
         if self.quota and self._pool(agent) == SHARED:
             self.quota.add_free("cpus", cpus)
 
     def forget_offers(self) -> None:
         """Count all outstanding offers as declined."""
-        # Views written for earlier releases lack this method.
+        # A `ClusterView` written for an older mesos-py release may lack `offers_to`.
         if not (self.has_rules and hasattr(self._view, "offers_to")):
             return
         for row in self._roster.rows():
@@ -219,16 +225,17 @@ class Headroom:
                     self.assume(pair, agent, amounts, -1, short=offer.short)
 
     def discharge(self, bookings: Iterable[Booking]) -> None:
-        """Remove the charges for the given bookings, because the current request may use them."""
+        """Stop counting `bookings` as usage, because the requester may take their resources."""
         for booking in bookings:
             self._charge_bookings((booking,), -1)
             booking.charged = {}
 
     @contextmanager
     def relaxed(self, bookings: Collection[Booking], deficit: Quantities) -> Iterator[None]:
-        """Temporarily remove the charges for `bookings`, and relax the guarantees.
+        """Temporarily stop counting `bookings` as usage, and relax the role guarantees.
 
-        Inside the context, the free resources may fall short of the unmet guarantees by `deficit`.
+        Normally, enough resources must stay free to cover all unmet guarantees. Inside the context,
+        the free resources may fall short of that amount by `deficit`.
         """
         self._charge_bookings(bookings, -1)
         try:
@@ -238,10 +245,10 @@ class Headroom:
             self._charge_bookings(bookings, 1)
 
     def tolerance(self, deficit: Quantities) -> Quantities:
-        """Return how far a ready booking may leave the free resources short of the guarantees.
+        """Return how much of the headroom for role guarantees a ready booking may use up.
 
-        The result is `deficit` plus the idle CPUs of paused tasks, which the pass already took into
-        account when it made the booking.
+        The result is `deficit` plus the idle CPUs of paused tasks. The scheduling pass already
+        allowed for those CPUs when it made the booking.
         """
         if not self._on_loan:
             return deficit
@@ -333,7 +340,10 @@ class Headroom:
         )
 
     def follows_only_targets(self) -> bool:
-        """Return whether only a plan restricts this cycle. The next two methods are for plans."""
+        """Return whether a resource plan is the only restriction on this allocation cycle.
+
+        A subclass that returns true must implement `whole_taker` and `charge_plan`.
+        """
         return False
 
     def whole_taker(
@@ -368,7 +378,7 @@ class Headroom:
         return sorter.walk(contenders, agent.agent_id)
 
     def offerable(self, agent: AgentRow, stage: Stage) -> list[Booking]:
-        """Return the bookings that a stage of `BOOKED_STAGES` delivers on an agent."""
+        """Return the bookings to offer on an agent in the "booked" or "backfill" stage."""
         return [
             each
             for each in self.calendar.on(agent.agent_id)
@@ -396,7 +406,8 @@ class Headroom:
         if not self._exhausted or self.reservations.owners(agent) or agent.total.has_reserved:
             return ()
         if self.calendar.on(agent.agent_id) or agent.windows:
-            # The owner of a booking is already charged for it and may still take it.
+            # Skip no role here. Booked resources already count as their role's usage, so a role at
+            # its limit may still take them.
             return ()
         self._constrained[agent.agent_id] = None
         return self._exhausted
@@ -413,7 +424,10 @@ class Headroom:
     # --- Sizes -----------------------------------------------------------------------------------
 
     def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
-        """Return the skip code of the hard rule that denies unreserved resources, or ""."""
+        """Return the skip code of the rule, such as quota, that denies `amounts`, or "".
+
+        `amounts` must contain only unreserved resources.
+        """
         for name, cap in self.caps(contender.role, agent).items():
             if cap.maximum < amounts.get(name, 0) or (not cap.maximum and name in ESSENTIAL):
                 return cap.code
@@ -424,9 +438,9 @@ class Headroom:
     def booked_part(
         self, booking: Booking, agent: AgentRow, free: Resources, taken: Resources
     ) -> Part:
-        """Return the offer for a ready booking, or NOTHING if offers elsewhere use up a limit.
+        """Return the offer for a ready booking, or NOTHING if other offers have used up a limit.
 
-        The offer also has the resources that the need does not mention, such as ports.
+        The offer includes kinds of resources that the framework did not request, such as ports.
         """
         owner, wait = booking.owner, booking.wait
         held: Quantities = {}
@@ -452,7 +466,10 @@ class Headroom:
         return Part(offered, "", limit_s, taken + offered, booking) if offered else NOTHING
 
     def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        """Return the maximum of each restricted resource that the hard rules allow on an agent."""
+        """Return the most of each resource that quota and the short-task share allow on an agent.
+
+        Unrestricted resources are omitted.
+        """
         maximum = self.long_task_allowance(agent) if self.options.short_share else {}
         for name, cap in self.caps(contender.role, agent).items():
             maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
@@ -479,7 +496,8 @@ class Headroom:
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
         if agent.windows and any(not w.role for w in self.in_the_way(contender, agent, stage)):
-            # Maintenance also stops tasks on reserved resources, so nothing can be offered.
+            # A window without a role is maintenance. Maintenance also stops tasks on reserved
+            # resources, so nothing can be offered.
             return Part(EMPTY, "booked")
         if not free.has_reserved:
             return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
@@ -499,7 +517,7 @@ class Headroom:
     def _part(
         self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
     ) -> Part:
-        """Apply the rules to unreserved resources."""
+        """Return the portion of the unreserved resources `free` that the framework may take."""
         rest, max_task_s, held, why = free, None, dict[str, int](), "held"
         if self.holds.may_apply(agent):
             in_the_way = self.in_the_way(contender, agent, stage)
@@ -528,11 +546,11 @@ class Headroom:
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
 
     def in_the_way(self, contender: Contender, agent: AgentRow, stage: Stage) -> list[Window]:
-        """Return the reservation and maintenance windows that restrict an offer or a claim.
+        """Return the advance reservations and maintenance that restrict an offer or transaction.
 
-        A window applies if the tasks could run into it. An ordinary offer is for tasks of any
-        length. If all of the framework's needs have time limits, a window also applies when even
-        the shortest limit reaches into the window.
+        Such a window applies if the new tasks could still be running when it starts. An ordinary
+        offer is checked as a task without a time limit. If every `Need` of the framework has a time
+        limit, the offer is also checked against the shortest of those limits.
         """
         ends = [self.now_s + (self.max_duration_s(stage) or math.inf)]
         if stage == "claim":
@@ -548,19 +566,23 @@ class Headroom:
         return bool(agent.windows and windows.open_to(agent, role, self.now_s, notice_s))
 
     def _is_own(self, role: str, agent: AgentRow) -> bool:
-        """Return whether the guarantees of other roles do not apply to a role on an agent."""
+        """Return whether an agent is dedicated, or has an advance reservation for `role`.
+
+        Other roles' guarantees do not restrict `role` on such an agent.
+        """
         return bool(self.reservations.owners(agent)) or self.has_reservation(role, agent)
 
     def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
         if stage == "claim":
             return self.may_claim
-        # A pass serves the guarantees of frameworks that declare needs. A framework without needs
-        # gets its guarantee here: it may take any booking for which no task was preempted.
+        # The scheduling pass serves guarantees only for frameworks that declare a `Need`. Any other
+        # framework gets its guarantee here, by taking resources booked for others. It may not take
+        # a booking for which tasks were preempted.
         is_owed = not contender.needs and self.is_owed(contender, agent, stage)
         return _is_unpaid if is_owed else partial(_is_offered_to, contender)
 
     def is_owed(self, contender: Contender, agent: AgentRow, stage: Stage) -> bool:
-        """Return whether a stage offers the contender what an operator has guaranteed to it."""
+        """Return whether the offer in this stage goes towards the role's unmet guarantee."""
         return stage == "owed" and not self.quota.has_met(contender.role, ESSENTIAL)
 
     def max_duration_s(self, stage: Stage) -> float | None:
@@ -629,8 +651,8 @@ class Headroom:
         for name, cap in caps.items():
             # Beyond its guarantee, the role competes normally in a later stage.
             amount = min(cap.maximum, owed.get(name, cap.maximum))
-            # If the agent has no unreserved amount of this resource left, a claim may still take
-            # the resource from a reservation, so a zero cap must not block the claim.
+            # A transaction may take this resource from a reservation instead. So if no unreserved
+            # amount is left, a cap of zero must not block the transaction.
             is_needed = stage != "claim" or name in rest.scalars
             nothing = not amount and name in ESSENTIAL and is_needed
             exhausted = exhausted or nothing

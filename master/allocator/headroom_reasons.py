@@ -18,7 +18,7 @@ GPU_SURPLUS = "the free CPUs and memory are kept for the agent's free GPUs"
 def refusal_reason(
     headroom: Headroom, code: str, contender: Contender, agent: AgentRow, wanted: Resources
 ) -> str:
-    """Explain why a rule denies a task of a given size."""
+    """Explain why the allocation rule with skip code `code` denies a task of size `wanted`."""
     if code in ("limit", "quota"):
         for name, cap in headroom.caps(contender.role, agent).items():
             if cap.maximum >= wanted.scalars.get(name, 0):
@@ -73,7 +73,10 @@ def size_reason(
 
 
 def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: Resources) -> str:
-    """Explain a "limit" or "quota" skip. Return "" if the resources are simply in use."""
+    """Explain which role limit or guarantee prevents an offer.
+
+    Returns "" if the resources are simply in use.
+    """
     caps = headroom.caps(contender.role, agent)
     found = []
     for name, cap in caps.items():

@@ -17,7 +17,7 @@ from mesos_py.resources.gpu_surplus import kept_for_gpus
 
 
 def paused_tasks(view: ClusterView) -> Sequence[Tenant]:
-    # Views written for earlier releases lack this method.
+    # A `ClusterView` written for an older mesos-py release may lack `paused`.
     return view.paused() if hasattr(view, "paused") else ()
 
 
@@ -36,10 +36,12 @@ def kept_from_cpu_work(contender: Contender, agent: AgentRow, free_gpus: int) ->
 
 
 class Holds:
-    """The holds on all agents during one cycle or transaction.
+    """The free resources withheld for paused tasks, advance reservations, maintenance and GPUs.
+
+    An instance is valid for one allocation cycle or transaction.
 
     Attributes:
-        lent: By agent, the CPUs of its paused tasks. The ledger counts them as free.
+        lent: The CPUs of paused tasks, by agent ID. The master's ledger counts these CPUs as free.
     """
 
     def __init__(self, view: ClusterView) -> None:
@@ -47,8 +49,8 @@ class Holds:
         self.lent: dict[str, int] = {}
         for task in paused_tasks(view):
             add(self.lent, {task.agent_id: task.resources.scalars.get("cpus", 0)})
-        # For each agent with windows: its tasks and offers, plus the grants and claims recorded by
-        # `take`.
+        # The resource usage of each agent that has advance reservations or maintenance: tasks,
+        # offers, and the allocations recorded by `take`.
         self._loads: dict[str, list[windows.Load]] = {}
 
     def may_apply(self, agent: AgentRow) -> bool:
@@ -69,7 +71,7 @@ class Holds:
         return {name: milli for name, milli in kept.items() if milli}, code
 
     def take(self, role: str, agent: AgentRow, amounts: Quantities, until_s: float) -> None:
-        """Count a grant or claim that the ledger does not reflect yet."""
+        """Record a new allocation that the master's resource ledger does not show yet."""
         if agent.windows:
             self._loads_on(agent).append(windows.Load(role, amounts, until_s))
 

@@ -1,6 +1,7 @@
-"""Work out which units of a framework's declared needs are still waiting.
+"""Compute how many of the tasks that a framework has requested are still waiting.
 
-Needs are totals, so everything that a framework holds in a role counts towards them.
+A `Need` declares a total number of tasks, including running tasks. All resources that a framework
+holds in a role therefore count towards its needs in that role.
 """
 
 from __future__ import annotations
@@ -12,15 +13,18 @@ from master.allocator.quantities import Quantities, add, subtract, times_in
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
 from mesos_py.constraints import ANYWHERE
 
-# The priority, and whether the work is a service. A user's work of a higher rank comes first.
+# A (priority, is_service) pair. Among one user's tasks, a higher rank is served first.
 Rank: TypeAlias = tuple[int, bool]
 ORDINARY: Rank = (0, False)
-# The name under which `mesos_py.cell` declares the tasks that have been launched.
+# The name of the `Need` under which `mesos_py.cell` declares tasks that it has already launched.
 _RUNNING: Final = "running"
 
 
 def needs_in(row: FrameworkRow, role: str) -> list[Need]:
-    """Return a framework's needs in a role, in the order in which holdings count towards them."""
+    """Return a framework's non-empty `Need` declarations in a role, mandatory ones first.
+
+    The framework's resources count towards the declarations in this order.
+    """
     found = (n for n in row.needs if n.role == role and n.count > 0 and n.resources.scalars)
     return sorted(found, key=lambda need: not need.mandatory)
 
@@ -28,10 +32,10 @@ def needs_in(row: FrameworkRow, role: str) -> list[Need]:
 def unmet(
     needs: Sequence[Need], held: Quantities, launched: Mapping[str, int] | None = None
 ) -> list[int]:
-    """Return how many units of each need the holdings do not cover.
+    """Return the number of waiting tasks of each `Need`, given the resources in `held`.
 
-    `launched` counts the tasks that are known to serve a need, by its name. The other holdings
-    cover the needs in order.
+    `launched` maps a need's name to the number of tasks known to have been launched for it. Those
+    tasks are counted first. The rest of `held` is assigned to the needs in order.
     """
     pool, left = dict(held), [need.count for need in needs]
 
@@ -48,8 +52,9 @@ def unmet(
             known[need.name] -= cover(number, known[need.name])
     is_outdated = False
     for number, need in enumerate(needs):
-        # If the "running" need is not fully covered, a task has exited since the needs were
-        # declared. The leftover holdings then belong to running tasks, not to waiting needs.
+        # If the framework holds less than its "running" `Need` declares, a task has exited since
+        # the declaration. The leftover resources then belong to other running tasks, so they must
+        # not count towards waiting tasks.
         if not any(pool.values()) or (is_outdated and need.name != _RUNNING):
             break
         cover(number, need.count)
@@ -58,15 +63,18 @@ def unmet(
 
 
 def allows(need: Need, agent: AgentRow) -> bool:
-    """Return whether an agent satisfies a need's placement constraints."""
+    """Return whether an agent satisfies the placement constraints of `need`."""
     if need.agent_id and need.agent_id != agent.agent_id:
         return False
     return need.where is ANYWHERE or need.where.allows(agent.agent_id, agent.host)
 
 
 def allocated(view: ClusterView, framework_id: str, role: str) -> Quantities:
-    """Return a framework's resources in a role, excluding offers, which it may be unable to use."""
+    """Return the resources allocated to a framework in a role.
+
+    Outstanding offers are excluded, because the framework may be unable to use them.
+    """
     held = view.held(framework_id, role)
-    # Views written for 0.1.0 lack this method.
+    # A `ClusterView` written for mesos-py 0.1.0 lacks `offered_to`.
     offered = view.offered_to(framework_id, role) if hasattr(view, "offered_to") else None
     return subtract(held, offered) if offered else held

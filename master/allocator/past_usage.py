@@ -9,12 +9,12 @@ from mesos_py.policy import ancestors
 
 
 class Past:
-    """The contents of a `PastUsage` event. It is false if there is no past usage.
+    """The totals from a `PastUsage` event. An instance is falsy if there is no past usage.
 
     Attributes:
-        of_owner: By role and user.
-        in_role: By role, without its subroles.
-        under_role: By role, with its subroles.
+        of_owner: The past usage of each (role, user) pair.
+        in_role: The past usage of each role, excluding its subroles.
+        under_role: The past usage of each role, including its subroles.
     """
 
     def __init__(self, by_owner: Mapping[tuple[str, str], Quantities]) -> None:

@@ -1,4 +1,7 @@
-"""Decide where a framework's needs can run. Passes, transactions and `explain` use this."""
+"""Decide on which agents a framework's tasks can run.
+
+Scheduling passes, transactions and `explain` share these checks.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ def exclusion(
 
 
 def usable_by(contender: Contender, resources: Resources) -> Resources:
-    """Return the unreserved resources plus the contender's reservations, as plain amounts."""
+    """Return the unreserved and reserved resources that a framework may use, as plain amounts."""
     return usable(for_role(resources, contender.role, refines=contender.refines))
 
 
@@ -44,7 +47,7 @@ def can_host(
     *,
     with_surplus: bool = False,
 ) -> bool:
-    """Return whether the agent could run one unit of a need if it were empty."""
+    """Return whether the agent could run one task of `need` if the agent were empty."""
     return (
         agent.active
         and allows(need, agent)
@@ -55,7 +58,7 @@ def can_host(
 
 
 def meets_minimum(contender: Contender, amounts: Quantities) -> bool:
-    """Return whether some amounts reach the smallest offer that a framework accepts."""
+    """Return whether `amounts` meets the framework's minimum offer size."""
     if not contender.min_free or contender.watching:
         return True
     return any(covers(amounts, each.scalars) for each in contender.min_free)

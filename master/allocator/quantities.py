@@ -1,4 +1,4 @@
-"""Arithmetic on scalar quantities, which are in thousandths."""
+"""Arithmetic on scalar resource amounts, which are integers in thousandths (1 CPU is 1000)."""
 
 from __future__ import annotations
 
@@ -76,5 +76,5 @@ def whole(amounts: Quantities) -> dict[str, int]:
 
 
 def dominant(amounts: Quantities, total: Quantities) -> float:
-    """Return the largest fraction of any one resource in `total`."""
+    """Return the dominant share: the highest ratio of `amounts` to `total` for any resource."""
     return max([m / total[name] for name, m in amounts.items() if total.get(name)], default=0.0)

@@ -67,7 +67,8 @@ class Contender:
         self.user = framework_id
         self.name = ""
         self.needs: list[Need] = []
-        # By the name of a need, the tasks claimed for it since the needs were declared.
+        # By `Need` name, the number of tasks that transactions have launched since the framework
+        # last declared its needs.
         self.launched: dict[str, int] = {}
         self.priority = 0
         self.contending = False
@@ -122,7 +123,7 @@ class Contender:
 
     @property
     def owner(self) -> tuple[str, str]:
-        """The role and user, which have one share for all of the user's frameworks."""
+        """The (role, user) pair. All frameworks with the same pair divide one fair share."""
         return self.role, self.user
 
     def granted_for(self, max_task_s: float | None) -> dict[str, Resources]:
@@ -218,7 +219,10 @@ class Role:
 
     @property
     def has_user_level(self) -> bool:
-        """Whether dividing by user first differs from dividing by framework."""
+        """Whether the role has several users, and at least one of them has several frameworks.
+
+        Only then does sharing by user differ from sharing by framework.
+        """
         return 1 < len(self.users) < len(self.members)
 
     def count_user(self, user: str, change: int) -> None:

@@ -132,7 +132,8 @@ class RoleNode(Node):
     parent: RoleNode | None
     # The sorted list that contains this node.
     siblings: list[RoleNode]
-    # Sorted children, built lazily: subroles or users if the node branches, otherwise frameworks.
+    # The sorted children, built lazily. `below` has the subroles or users if `branches` is set.
+    # Otherwise, `frameworks` has the frameworks.
     below: list[RoleNode] | None
     frameworks: list[FrameworkNode] | None
 
@@ -233,7 +234,7 @@ class DrfSorter:
             return
         scalars = granted.plain.scalars.items()
         frameworks = leaf.group.frameworks or self._frameworks(leaf.group)
-        # The winner is usually first in the list, which saves the binary search.
+        # The framework that got the grant is usually first, so check that before a binary search.
         del frameworks[
             0 if frameworks[0] is leaf else bisect_left(frameworks, leaf.key, key=_by_key)
         ]
@@ -386,7 +387,8 @@ class DrfSorter:
                 try:
                     held = self._view.held(framework_id, contender.role)
                     if self._past.of_owner and len(node.role.users) > 1 and node.members is None:
-                        # Each user has one framework, which stands for the user.
+                        # Each user in this role has one framework, so there are no user nodes. Add
+                        # the user's past usage to the framework's node instead.
                         held = with_past(held, self._past.of_owner.get(contender.owner))
                     leaf = FrameworkNode(
                         held,

@@ -1,4 +1,4 @@
-"""Run the tasks of an srun call inside a job. This needs no master."""
+"""Run the tasks of a job step (one srun call inside a job) without contacting the master."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ from frameworks.slurm.node.registry import Registry
 from frameworks.slurm.node.streams import Streams
 
 _AWAITED = {*signals.FORWARDED, signals.SUSPEND_STEPS, signal.SIGCHLD}
-# A script may start hundreds of steps at once, whose polling must not use up the job's CPUs.
+# A job script may start hundreds of steps at once. Waiting steps poll with backoff, so that the
+# polling does not use up the job's CPUs.
 _FIRST_POLL_S, _LAST_POLL_S = 0.05, 1.0
 
 
 def run(options: Options, argv: list[str], own: Variables) -> int:
-    """Run a step once the job has room for it, and return the highest exit code of its tasks."""
+    """Wait for free resources in the job, run a step, and return its tasks' highest exit code."""
     sandbox = own[environment.JOB_DIRECTORY]
     registry = Registry(sandbox)
     job = registry.job()
@@ -43,7 +44,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     ranks: dict[int, int] = {}
     try:
         variables = [base | step.variables(number, tasks, rank) for rank in range(len(tasks))]
-        # Each task needs up to eight descriptors here.
+        # Raise the open file limit, because this process holds up to eight file descriptors per
+        # task.
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
         streams = Streams(options, variables)
@@ -80,7 +82,7 @@ def _admit(step: steps.Step, registry: Registry, overlaps: bool) -> tuple[int, l
 
 
 def _become(task: steps.Task, argv: list[str], variables: Variables, job: Variables) -> None:
-    """Turn a forked child into a task, or into the local stand-in of a task on another node."""
+    """Execute a task in a forked child, or act as the local proxy for a task on another node."""
     try:
         if not task.node:
             host.execute(argv, variables | steps.visible_gpus(job["gpus"], task.gpus))
@@ -97,7 +99,7 @@ def _become(task: steps.Task, argv: list[str], variables: Variables, job: Variab
 def _wait(
     ranks: dict[int, int], tasks: list[steps.Task], *, kills_on_failure: bool
 ) -> dict[int, int]:
-    """Forward signals until `ranks` has no process left, and return the exit code of each rank."""
+    """Forward signals to the tasks until all have exited, and return each rank's exit code."""
     codes = {}
     while ranks:
         number = signal.sigwaitinfo(_AWAITED).si_signo

@@ -15,7 +15,9 @@ _CHUNK = 65536
 
 
 class Streams:
-    """The descriptors of each task, and the threads that copy data where tasks cannot share one.
+    """The standard streams of a job step's tasks.
+
+    If tasks cannot share a file descriptor directly, threads copy their data through pipes.
 
     Attributes:
         of_tasks: The stdin, stdout and stderr of each rank.
@@ -42,7 +44,7 @@ class Streams:
             self.of_tasks.append(own)
 
     def start(self) -> None:
-        """Begin to copy, once all tasks have been forked."""
+        """Start the threads that copy input and output. Call this after forking all tasks."""
         for descriptor in {each for own in self.of_tasks for each in own} - {0, 1, 2}:
             os.close(descriptor)
         for thread in self._copiers:
@@ -51,7 +53,7 @@ class Streams:
             threading.Thread(target=self._broadcast, daemon=True).start()
 
     def finish(self) -> bool:
-        """Copy what the ended tasks have left, and return whether all output was written."""
+        """Copy the exited tasks' remaining output, and return whether all output was written."""
         os.close(self._end)
         for thread in self._copiers:
             thread.join()
@@ -63,7 +65,8 @@ class Streams:
         return sink
 
     def _copy(self, source: int, target: int, label: bytes) -> None:
-        # A daemon that a task has left behind may keep the pipe open, so also watch for the end.
+        # EOF may never arrive, because a task can leave behind a daemon that keeps the pipe open.
+        # Also poll `_ended`, which signals that all tasks have exited.
         poll = select.poll()
         poll.register(source, select.POLLIN)
         poll.register(self._ended, select.POLLIN)

@@ -1,4 +1,4 @@
-"""The Spark properties that give workers an image and devices."""
+"""The Spark properties that set the workers' container image and devices, such as GPUs."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from mesos_py.resources.scalars import NAME
 from mesos_py.v1.types_pb2 import ContainerInfo
 
 _DOCKER: Final = "spark.mesos.executor.docker."
-# This property does not use Spark's name, spark.mesos.executor.docker.image. Programs that set that
-# name have run without an image since 0.2.0, and must keep working.
+# Spark's own property, spark.mesos.executor.docker.image, is deliberately not used. mesos-py has
+# ignored that property since 0.2.0, so honouring it could break programs that set it.
 IMAGE: Final = Property("spark.mesos_py.image", types.text, "", "Image of the workers")
 VOLUMES: Final = Property(f"{_DOCKER}volumes", types.text, "", "Mounts in the image")
 PARAMETERS: Final = Property(f"{_DOCKER}parameters", types.text, "", "Options of docker run")
@@ -65,17 +65,17 @@ def _parameter(text: str) -> tuple[str, str]:
 
 
 def amount_property(name: str) -> str:
-    """Return the property with an executor's amount of a Spark resource."""
+    """Return the name of the property that sets a Spark resource's amount per executor."""
     return f"spark.executor.resource.{name}.amount"
 
 
 def cluster_name(name: str) -> str:
-    """Return the agents' name for a Spark resource."""
+    """Translate a Spark resource name to the name that mesos-py agents use."""
     return "gpus" if name == "gpu" else name
 
 
 def devices_of(conf: Mapping[str, str]) -> dict[str, int]:
-    """Return the amounts to request per worker, by Spark's names. Raises InvalidValue."""
+    """Return the devices to request per worker, by Spark resource name. Raises InvalidValue."""
     amounts = {}
     for key, name in sorted((key, m[1]) for key in conf if (m := _AMOUNT.fullmatch(key))):
         # The user has set up Spark's own discovery for this resource.

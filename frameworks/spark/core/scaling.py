@@ -46,10 +46,13 @@ class Decision:
 
 
 class Scaler:
-    """Turns the Spark master's state into decisions.
+    """An autoscaler that decides on workers from the state of the Spark master.
 
-    Workers have `cores` and `heap_mb`. With `grow`, their memory follows the applications'.
-    `default_cores`, unless 0, limits the applications that have no limit of their own.
+    Args:
+        cores: The number of cores per worker.
+        heap_mb: The executor heap size per worker.
+        grow: Whether worker memory grows to what the applications request.
+        default_cores: The core limit for applications that set none, or 0 for no limit.
     """
 
     def __init__(
@@ -128,13 +131,14 @@ class Scaler:
         if request.cores_left is not None:
             bounds.append(math.ceil(request.cores_left / self._cores))
         elif self._default_cores:
-            # The application's page says "Unlimited", although the master applies this limit.
+            # The Spark master applies the default core limit, although its web UI reports the
+            # application's cores as "Unlimited".
             bounds.append(math.ceil(max(0, self._default_cores - app.cores) / self._cores))
         return min(bounds)
 
 
 class Shortages:
-    """The applications that stay below a fixed number of executors, on workers with `cores`."""
+    """A tracker of applications that have fewer executors than the fixed number they request."""
 
     def __init__(self, cores: int) -> None:
         self._cores = cores
@@ -143,13 +147,17 @@ class Shortages:
     def warnings(
         self, requests: Mapping[Application, Request], reason: str, now_s: float
     ) -> list[str]:
-        """Describe each lasting shortage once. `reason` is why no worker can be added, or ""."""
+        """Return a warning, once, for each executor shortage that has lasted SHORT_AFTER_S.
+
+        `reason` says why no worker can be added. If `reason` is empty, nothing is reported.
+        """
         before, self._due_s = self._due_s, {}
         for app, request in requests.items():
             count = request.executors
             cores = (app.cores // count if count else 0) or self._cores
             missing = (request.cores_left or 0) // cores
-            # Dynamic allocation, which sets an executor limit, often asks for more than exists.
+            # Skip applications with dynamic allocation (`executors_left` is set), because they
+            # routinely request more executors than the cluster can run.
             if reason and missing and request.executors_left is None:
                 text = f"{app.id} ({app.name}) has {count} of {count + missing} executors"
                 self._due_s[text] = before.get(text, now_s + SHORT_AFTER_S)

@@ -71,9 +71,10 @@ USER: Final = Property("spark.mesos_py.user", types.text, "", "Unix user of the 
 PYTHON: Final = Property("spark.mesos_py.python", types.text, "", "Interpreter on the agents")
 HOME: Final = Property("spark.mesos_py.home", types.text, "", "SPARK_HOME of the workers")
 PYTHON_PATH: Final = "spark.executorEnv.PYTHONPATH"
-# Lists the properties that `application_conf` added, so that it can choose them again.
+# This property lists the defaults that `application_conf` added. On a shared cluster, those
+# defaults are dropped and recomputed for each application.
 _ADDED: Final = "spark.mesos_py.added"
-# Several workers can share a host.
+# This property is ignored, because several workers on one host cannot share a fixed port.
 _WORKER_UI_PORT: Final = "spark.worker.ui.port"
 _MEMORY_PROPERTIES: Final = (
     OVERHEAD,
@@ -139,9 +140,10 @@ class Sizing:
 
     @classmethod
     def of(cls, conf: Mapping[str, str], *, python: bool = True) -> Sizing:
-        """Read the properties by which Spark sizes a container on YARN. Raises InvalidValue.
+        """Read the executor size from the properties that Spark uses on YARN.
 
-        With `python`, the default overhead also has room for Python processes.
+        If `python` is set, the default overhead includes memory for Python processes. Raises
+        InvalidValue.
         """
         fixed = OVERHEAD.name in conf
         python = python and not fixed and not PYTHON_MEMORY.of(conf)
@@ -172,7 +174,7 @@ class Sizing:
 
 
 def environment_conf(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the sizes that Spark takes from variables if no property sets them."""
+    """Return the core and memory defaults that Spark reads from environment variables."""
     names = {"SPARK_EXECUTOR_CORES": CORES.name, "SPARK_EXECUTOR_MEMORY": MEMORY.name}
     conf = {name: environ[variable] for variable, name in names.items() if environ.get(variable)}
     options = environ.get("SPARK_MASTER_OPTS", "")
@@ -206,7 +208,7 @@ def cluster_conf(
 
 
 def application_conf(conf: Mapping[str, str]) -> dict[str, str]:
-    """Check `conf`, and add the defaults for its number of executors. Raises InvalidValue."""
+    """Validate `conf`, and add defaults that control the executor count. Raises InvalidValue."""
     if SHUFFLE_SERVICE.of(conf):
         raise InvalidValue(
             SHUFFLE_SERVICE.name,
@@ -221,9 +223,9 @@ def application_conf(conf: Mapping[str, str]) -> dict[str, str]:
 
 
 def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool) -> dict[str, str]:
-    """Return an application's properties on a running cluster that has those in `base`.
+    """Merge an application's properties (`own`) with those of a running cluster (`base`).
 
-    Raises InvalidValue if it asks for more than the workers have.
+    Raises InvalidValue if the application requests more resources than the workers have.
     """
     # A cluster started by release 0.2.0 does not record which properties it added, so infer them.
     usual = [name for name, value in _ELASTIC.items() if base.get(name) == value]
@@ -256,20 +258,23 @@ def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool
 
 
 def daemon_changes(base: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
-    """List the properties in `own` that could apply only to new daemons."""
+    """List the properties in `own` that would need a restart of the Spark master or workers."""
     changed = (name for name, value in own.items() if base.get(name) != value)
     return [name for name in changed if name.startswith(_DAEMON_ONLY_PREFIXES)]
 
 
 def count_warnings(conf: Mapping[str, str]) -> list[str]:
-    """List the conflicts of spark.executor.instances in a result of `application_conf`."""
+    """Return warnings about properties that conflict with spark.executor.instances.
+
+    `conf` must be a result of `application_conf`.
+    """
     if INSTANCES.name not in conf:
         return []
     count, problems = INSTANCES.of(conf), []
     given = conf.keys() - conf[_ADDED].split(",")
     if not count and not given & {DYNAMIC.name, MAX_EXECUTORS.name}:
         problems.append("sets no limit: the number of executors follows the load")
-    # Spark does not parse the maximum without dynamic allocation.
+    # Tolerate a non-numeric maximum, because Spark parses it only under dynamic allocation.
     maximum = conf.get(MAX_EXECUTORS.name, "").strip()
     if maximum.isdecimal() and count > int(maximum):
         problems.append(f"exceeds {MAX_EXECUTORS.name}={maximum}, which does not reduce it")
@@ -301,7 +306,8 @@ def _executor_limit(conf: Mapping[str, str]) -> dict[str, str]:
 def _parallelism(conf: Mapping[str, str]) -> dict[str, str]:
     """Derive spark.default.parallelism from the requested cores.
 
-    Spark's own default counts the registered cores, and at first there are none.
+    Spark's default is the number of cores of the registered executors. That default would be too
+    low here, because an application starts before any executor has registered.
     """
     cores = CORES.of(conf)
     limits = [MAX_CORES.of(conf) or DEFAULT_CORES.of(conf)]
@@ -310,7 +316,7 @@ def _parallelism(conf: Mapping[str, str]) -> dict[str, str]:
         raise InvalidValue(name, conf[name], f"is less than one executor's {cores} cores")
     if DYNAMIC.of(conf):
         limits.append(MAX_EXECUTORS.of(conf) * cores)
-    # A limit that no cluster reaches stands for "unlimited".
+    # Treat a core limit above the largest possible cluster as unlimited.
     known = [each for each in limits if 0 < each <= MAX_WORKERS * cores]
     return {"spark.default.parallelism": str(max(2, min(known)))} if known else {}
 

@@ -1,4 +1,4 @@
-"""The nodes that unplaced jobs lack, as far as the wrapper could start them."""
+"""Compute the additional batch nodes that queued jobs need, within the limits on new nodes."""
 
 from __future__ import annotations
 
@@ -9,13 +9,17 @@ from typing import Final
 from frameworks.torque.core.planning import MAX_ARRAY_JOBS, Limits, Plan, ends_within
 from frameworks.torque.core.records import Job, Size, size_of
 
-# Keeps the number of declared needs far below the master's limit.
+# Each `Shortfall` is declared to the master as one `Need`. This cap stays far below the master's
+# limit on their number.
 MAX_SHORTFALLS: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Shortfall:
-    """`count` new nodes of one size, including overhead. A gang is useful only as a whole."""
+    """A request for `count` more batch nodes of one size, including the node daemon's overhead.
+
+    If `gang` is set, the job can start only when it has all of the nodes.
+    """
 
     job_id: str
     size: Size
@@ -24,7 +28,10 @@ class Shortfall:
 
 
 def shortfalls(plan: Plan, limits: Limits, lifetimes_s: Mapping[str, float]) -> list[Shortfall]:
-    """List the missing nodes in queue order. `limits` is what remains after the plan's starts."""
+    """List the nodes that unplaced jobs still need, in queue order.
+
+    `limits` must already be reduced by the nodes that `plan` starts.
+    """
     found: list[Shortfall] = []
     free, nodes, share = dict(plan.free), limits.nodes, limits.size
     for job in _copies(plan):
@@ -43,8 +50,8 @@ def shortfalls(plan: Plan, limits: Limits, lifetimes_s: Mapping[str, float]) -> 
         if not found or new.gang or found[-1].gang or found[-1].size != size:
             found.append(new)
         elif not limits.one_per_agent:
-            # With `one_per_agent`, the count stays at 1, because the master could free resources
-            # for several nodes on the same agent.
+            # Merge requests of the same size. With `one_per_agent`, keep asking for one node only:
+            # the master might otherwise free resources for several nodes on one agent.
             found[-1] = replace(found[-1], count=found[-1].count + 1)
     return found
 
@@ -56,7 +63,7 @@ def _copies(plan: Plan) -> Iterator[Job]:
 
 
 def _use_free_nodes(job: Job, free: dict[str, Size], lifetimes_s: Mapping[str, float]) -> int:
-    """Deduct the job's nodes that fit on existing ones from `free`, and return their number."""
+    """Return how many of a job's requested nodes fit in `free`, and deduct them from `free`."""
     need, used = size_of(job), 0
     for name, available in free.items():
         if not ends_within(job, lifetimes_s.get(name)):

@@ -162,7 +162,10 @@ class _Planner:
     def _choose_offers(
         self, count: int, need: Size, job: Job, left: dict[str, Size], share: Size
     ) -> tuple[list[Capacity], Size]:
-        """Choose offers for up to `count` new nodes, round-robin, and return the share left."""
+        """Choose offers for up to `count` new nodes, round-robin.
+
+        `share` is the budget of unreserved resources. Returns the offers and the remaining budget.
+        """
         taken: list[Capacity] = []
         allowed = min(count, self._limits.nodes - len(self.result.starts))
         started = {start.capacity.offer_id for start in self.result.starts}
@@ -206,7 +209,10 @@ class _Planner:
 def _take(
     left: dict[str, Size], capacity: Capacity, share: Size, need: Size, job: Job
 ) -> Size | None:
-    """Deduct `need` from an offer and return its unreserved part, or None if it does not fit."""
+    """Deduct the size `need` from an offer's remaining capacity in `left`.
+
+    Returns the unreserved resources used, or None if the job does not fit.
+    """
     available = left[capacity.offer_id]
     cost = need.above(_reserved_left(capacity, available))
     fits = available.contains(need) and share.contains(cost)

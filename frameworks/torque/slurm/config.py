@@ -143,9 +143,10 @@ def node_script(name: str, address: str, parameters: str) -> tuple[str, ...]:
 
 
 def with_hostname(address: str) -> tuple[str, ...]:
-    """Return a prefix that runs a command under a host name that resolves to `address`.
+    """Return a command prefix that sets a private host name, which resolves to `address`.
 
-    Slurm's daemons can bind only to all addresses or to that of their host name.
+    Slurm daemons have no option for the bind address. They listen either on all addresses or on the
+    address of their host name.
     """
     script = f'hostname {address_to_int(address)} && exec "$@"'
     return ("unshare", "--uts", "/bin/sh", "-c", script, "sh")

@@ -327,7 +327,7 @@ class _DetachedDaemon:
         return self._argv[0]
 
     def hide_log(self) -> None:
-        """Restrict a log of an earlier release, which all users could read."""
+        """Make the log private, because older mesos-py releases created it world-readable."""
         with contextlib.suppress(OSError):
             self._log_path.chmod(0o600)
 
@@ -347,7 +347,7 @@ class _DetachedDaemon:
         return self._process
 
     def start(self, prefix: Sequence[str] = ()) -> None:
-        """Start the daemon in a new session, out of reach of the wrapper's terminal signals.
+        """Start the daemon in a new session, to shield it from terminal signals such as Ctrl-C.
 
         `prefix` is a command that execs the daemon.
         """

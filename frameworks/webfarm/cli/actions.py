@@ -59,8 +59,8 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
         state = StateDirectory(flags.state_dir)
         await Wrapper(settings, state, balancer, flags.apache()).run()
     except ExceptionGroup as group:
-        # Report the first failure; the task group cancelled the other workers. Before Python
-        # 3.11.4, an `except*` clause would wrap it in a group again.
+        # Report only the first failure, after which the task group cancelled the other workers.
+        # Avoid `except*`, which before Python 3.11.4 wraps the raised error in a new group.
         if group.split(MesosPyError)[1] is not None:
             raise
         raise _first_error(group) from group
@@ -74,7 +74,8 @@ async def _choose_front(master: str, flags: FarmFlags) -> Front:
     if public.bind:
         return public
     private = replace(public, bind=LOOPBACK)
-    # A running HAProxy is adopted even if the master is down, or an earlier release started it.
+    # Keep the bind address of a running HAProxy. That process must be adopted even if the master is
+    # down, or if an older mesos-py release started it.
     for front in (public, private):
         if await Haproxy(flags.state_dir, front).is_running():
             return front

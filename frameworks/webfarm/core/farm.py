@@ -22,7 +22,8 @@ _PORT_STRIDE: Final = 7
 _KILL_RETRY_S: Final = 10.0
 # An instance is replaced after failing its health checks for this long.
 UNHEALTHY_S: Final = 5.0
-# A deployment fails after this many failed starts, even if their agents may be the cause.
+# A deployment fails once this many instances have failed to start, even if faulty agents may be to
+# blame.
 MAX_FAILED_STARTS: Final = 3
 
 
@@ -98,7 +99,8 @@ class Farm:
         self._launch_count = 0
         # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
-        # The version of each task that failed to start on an agent that is not known to work.
+        # By task ID, the site version of each instance that failed to start on an agent where no
+        # current instance has served. The agent may be at fault in these cases.
         self._failed_starts: dict[str, int] = {}
         # Drain deadlines of evicted instances.
         self._evictions: dict[str, float] = {}
@@ -157,13 +159,14 @@ class Farm:
         return max(0, min(capacity, self.pool.rules.max_size - len(self.pool)))
 
     def needs(self, now_s: float) -> list[Need]:
-        """Return the demand to declare: the instances in use, then the next one to start."""
+        """Return the demand to declare to the master: current instances, then the next instance."""
         if not self.to_start(now_s):
             active = [member for member in self.pool if member.phase <= Phase.SERVING]
             return held_needs("web servers", active, service=True)
         version = self.rollout.version
         used = {each.agent_id for each in self._instances.values() if each.version == version}
-        # Ask for only one server, because the master could free resources for several on one agent.
+        # Ask for one server at a time. Each new server needs its own agent, but for a larger
+        # request the master might free all the resources on one agent.
         avoid = self.pool.avoided(now_s) | used
         more = Need("next web server", self.rules.each, avoid=avoid, service=True)
         return [*held_needs("web servers", self.pool, service=True), more]
@@ -431,7 +434,7 @@ class Farm:
             self.rollout.failed(f"{instance.task_id} on {instance.hostname}: {why}")
 
     def _blames_agent(self, instance: Instance) -> bool:
-        """Return whether a new instance may have failed because of its agent, not its site."""
+        """Return whether a failed start may be due to the agent rather than the deployed site."""
         served = [member for member in self.pool if member.served_s is not None]
         if not served or any(member.agent_id == instance.agent_id for member in served):
             return False

@@ -1,8 +1,8 @@
-"""Fit advance reservations into a plan.
+"""Combine advance reservations with a resource plan.
 
-An operator's reservation takes precedence over the plan: its role may use the reserved resources
-whoever owns them, and only the role's limits still apply. The reserved amount is also a floor under
-the consumer's target, so the other consumers divide only what is left.
+An advance reservation takes precedence over the plan. Its role may use the reserved resources even
+if another consumer owns them, subject only to the role's limits. The reserved amount is also the
+minimum target of the role's consumer, so the other consumers divide only the remainder.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from mesos_py.allocation import AgentRow, Window
 
 
 def allowance(book: Book, role: str, agent: AgentRow, own: Iterable[Window]) -> dict[str, int]:
-    """Return how much more a role may take on an agent because of its reservations there."""
+    """Return how much more a role may take on an agent under its advance reservations, `own`."""
     leaf, own = book.leaf(role), list(own)
     held = book.holdings.get(agent.agent_id, {})
     loads = [windows.Load(holder, amounts, math.inf) for (_, holder), amounts in held.items()]
@@ -42,7 +42,7 @@ def allowance(book: Book, role: str, agent: AgentRow, own: Iterable[Window]) -> 
 def floors(
     book: Book, agents: Iterable[AgentRow], now_s: float, notice_s: float
 ) -> tuple[dict[int, dict[str, int]], float]:
-    """Return the reserved resources by leaf index, and the time at which they next change."""
+    """Return each leaf consumer's advance-reserved resources, and when they next change."""
     found: dict[int, dict[str, int]] = {}
     changes_s = math.inf
     for agent in (each for each in agents if each.agent_id in book.sizes):
@@ -52,8 +52,9 @@ def floors(
             changes_s = min(changes_s, window.end_s if is_due else window.start_s - notice_s)
             if not is_due:
                 continue
-            # A reservation for a branch counts first for the leaves that run tasks on the agent.
-            # The unused part counts for the reserving role's leaf.
+            # The reserving role may span several leaf consumers. Credit the reservation first to
+            # the leaves that run tasks on the agent, and the remainder to the reserving role's own
+            # leaf.
             left = least(windows.amounts_of(window, agent), counted)
             for (_, role), held in book.holdings.get(agent.agent_id, {}).items():
                 if windows.is_for(window, role):
@@ -64,7 +65,7 @@ def floors(
 
 
 def units_within(agent: AgentRow, units: Units, now_s: float) -> Iterator[Unit]:
-    """Yield the units that run on the reserved resources of an agent."""
+    """Yield the tasks and gangs that run within an active advance reservation on an agent."""
     for window in (each for each in agent.windows if each.start_s <= now_s < each.end_s):
         left = windows.amounts_of(window, agent)
         for unit in units.on(agent.agent_id):

@@ -234,7 +234,8 @@ class PlanAllocator(Engine):
         if is_first and state.is_rebalancing:
             scheduler.notices.give(rebalance.surplus(state, scheduler.units(view, now_s), now_s))
         super()._update_calendar(view, now_s, is_cycle=is_cycle)
-        # If a pass has just run, the targets are already up to date.
+        # This does nothing if a scheduling pass has just run, because a pass recomputes the
+        # targets.
         self._refresh_targets(view, state, now_s)
         if may_reclaim:
             self._has_new_rules = False
@@ -248,7 +249,7 @@ class PlanAllocator(Engine):
             self._retarget(Retargeting, view, state, waits, now_s)
 
     def _follow_rebalancing(self, state: PlanState, now_s: float) -> None:
-        """End rebalancing with the first round that finds nothing more to reclaim."""
+        """End rebalancing once a preemption round finds nothing more to reclaim."""
         scheduler = self.scheduler
         if state.is_rebalancing:
             state.rebalanced = {wait for wait in scheduler.waits if wait.paid}
@@ -258,7 +259,7 @@ class PlanAllocator(Engine):
             state.rebalanced &= {wait for wait in scheduler.waits if wait.paid}
 
     def _rotated(self, candidates: Candidates) -> list[tuple[str, Collection[Contender] | None]]:
-        """Order the agents of a cycle by the `host_choice` of their groups, owned hosts last."""
+        """Sort the agents to offer by their group's `host_choice`, with owned hosts last."""
         items = super()._rotated(candidates)
         if self.state is not None and len(items) > 1:
             items.sort(key=partial(_host_rank, self.state))
@@ -270,7 +271,8 @@ class PlanAllocator(Engine):
             return wake_s
         if self._awake and self._open:
             return -math.inf
-        # A small plan recomputes its targets in every cycle that needs them.
+        # For a small plan, `refresh_s` is 0. Each allocation cycle then recomputes stale targets
+        # itself, so only `expiry_s` needs a timer.
         refresh_s = state.next_refresh_s() if state.refresh_s else state.expiry_s
         due_s = min(refresh_s, self._guesser.wake_s, math.inf if wake_s is None else wake_s)
         if self._may_unblock(state):
@@ -291,7 +293,7 @@ class PlanAllocator(Engine):
         return self._dry_rules(self._new_state(plan, interval), view, now_s).state
 
     def report(self, view: ClusterView, now_s: float) -> Report:
-        """Return the current state with the reasons why its consumers wait."""
+        """Return a snapshot of the resource plan that can explain why each consumer waits."""
         run_pass = partial(self.dry_pass, view, now_s)
         return Report(self.snapshot(view, now_s), run_pass, self.scheduler.waits, now_s)
 

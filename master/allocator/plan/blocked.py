@@ -1,7 +1,7 @@
-"""Track the frameworks that a plan has denied free resources, to offer those again later.
+"""Track the frameworks that a resource plan has denied resources, to retry their offers later.
 
-The engine revisits an agent only when the agent or a framework changes. Under a plan, a task that
-exits on one agent can also raise what a framework may take on another agent.
+The allocator normally revisits an agent only when the agent or a framework changes. That is not
+enough under a plan, where a task that exits on one agent can let a framework take more on another.
 """
 
 from __future__ import annotations
@@ -15,20 +15,21 @@ from master.allocator.roles import Contender
 
 
 class Blocked:
-    """The frameworks that the hard rules have kept from the free resources of one group."""
+    """The frameworks that the plan's limits or ownership keep from one group's free resources."""
 
     def __init__(self) -> None:
-        # The lowest allowance at which each framework was refused.
+        # For each refused framework, the lowest allowance (the amount it could still take) at a
+        # refusal. The framework is retried when its allowance rises.
         self._allowances: dict[Contender, Quantities] = {}
-        # For each resource that has run out in the pools, the leaves that were still considered for
-        # offers.
+        # For each resource that has run out in the shared pools, the indexes of the leaf consumers
+        # that were still considered for offers.
         self._asked: dict[str, set[int]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._asked or self._allowances)
 
     def skip_all_but_owners(self, room: Room) -> set[int]:
-        """Record that only leaves below their ownership get offers, and return their indexes."""
+        """Record that only consumers below their ownership get offers. Return their indexes."""
         owners, name = room.idle_owners(), room.column.name
         self._asked[name] = owners & self._asked.get(name, owners)
         return owners
@@ -37,7 +38,7 @@ class Blocked:
         self._allowances[contender] = least(allowance, self._allowances.get(contender, allowance))
 
     def lower(self, contenders: Iterable[Contender]) -> None:
-        """Reset the frameworks' recorded allowances, so that any new allowance counts as a rise."""
+        """Reset the frameworks' recorded allowances, so that any allowance triggers a retry."""
         for contender in contenders:
             if contender in self._allowances:
                 self._allowances[contender] = {}
@@ -48,7 +49,10 @@ class Blocked:
         members: Mapping[int, Iterable[Contender]],
         must_wait: Callable[[Contender], object],
     ) -> list[Contender]:
-        """Remove and return the frameworks that may now take more. `members` is by leaf index."""
+        """Remove and return the blocked frameworks that may now take more resources.
+
+        `members` maps the index of each leaf consumer to its frameworks.
+        """
         leaves: set[int] = set()
         for room in book.rooms:
             asked = self._asked.get(room.column.name)

@@ -1,10 +1,10 @@
-"""The accounts of one resource group: capacity, holdings, targets and the order of offers.
+"""Track the capacity, usage, targets and offer order of one group of agents in a resource plan.
 
-Accounts are kept in thousandths of each resource that the plan counts. Slots are only a unit of
-input and display.
+A `Book` holds this accounting, in thousandths of each resource that the plan counts. Slots are used
+only for input and display.
 
-The hosts that a consumer owns in a group have a book of their own, in which that consumer owns
-everything. Loans, reclaim and the order of offers then apply to exactly those hosts.
+If a consumer owns specific hosts in a group, those hosts get a separate `Book` in which the
+consumer owns everything. Loans, reclaim and the offer order then apply to exactly those hosts.
 """
 
 from __future__ import annotations
@@ -42,26 +42,26 @@ _MAX_CACHED_ROLES: Final = 100_000
 
 
 def book_name(group: str, owner: str) -> str:
-    """Return the name of a group's book, or of the book of one consumer's hosts in the group."""
+    """Return the name of the `Book` for a group, or for the hosts that `owner` owns in it."""
     return f"{group}:{owner}" if owner else group
 
 
 class Book:
-    """The accounts of one group, or of one consumer's hosts in the group, under one interval.
+    """The resource accounting of one group, or of one consumer's hosts in the group.
 
     Attributes:
-        owner: The path of the consumer that owns the hosts, or "" for the group's other agents.
-        siblings: The other books of the group.
+        owner: The path of the consumer that owns the hosts, or "" for the group's unowned agents.
+        siblings: The other `Book` objects of the same group.
         names: The counted resources. Vectors, `columns`, `rooms` and `targets` follow this order.
-        sizes: What each agent adds to the group, which is nothing while it is inactive.
-        hosts: The number of agents that add something.
+        sizes: The capacity that each agent contributes. An inactive agent contributes none.
+        hosts: The number of agents that contribute capacity.
         slot: The size of a typical task.
-        holdings: By agent, what each framework holds there, including offers.
-        held_by: The same, summed over the agents.
-        unbounded: The leaves that wanted everything when the targets were computed.
+        holdings: By agent, the resources that each framework holds there, including offers.
+        held_by: Each framework's `holdings`, summed over the agents.
+        unbounded: The leaf consumers that had unlimited demand when the targets were computed.
         drifted: Whether holdings have changed in a way that may change the targets.
         stale: Whether the demand or the capacity has changed since the targets were computed.
-        changed: Whether any holding or target has changed. The reader resets it.
+        changed: Whether any holding or target has changed. The caller resets this flag.
     """
 
     def __init__(self, plan: Plan, group: Group, interval: str, owner: str = "") -> None:
@@ -79,8 +79,8 @@ class Book:
         # The resources held on agents that add no capacity, such as inactive agents.
         self._stranded: dict[str, Quantities] = {}
         self.columns: list[Column] = []
-        # `_bounds` has the columns that the hard rules use. `_claims` has the amount that each leaf
-        # may reclaim as an owner.
+        # Both lists have one entry per resource. `_bounds` has the limits and ownership to enforce.
+        # `_claims` has the amount that each leaf consumer may reclaim as an owner.
         self._bounds: list[Column] = []
         self._claims: list[Sequence[int]] = []
         self.rooms: list[Room] = []
@@ -90,7 +90,8 @@ class Book:
         self.drifted = False
         self._order: list[Key] = []
         self._keys: dict[int, Key] = {}
-        # The leaves whose keys are out of date, and when each leaf last received an offer.
+        # `_moved` has the leaf consumers whose sort keys are out of date. `_turns` has the sequence
+        # number of each leaf's last offer.
         self._moved: set[int] = set()
         self._turns: dict[int, int] = {}
         self._turn = 0
@@ -108,7 +109,7 @@ class Book:
         return made
 
     def switch(self, plan: Plan, interval: str) -> None:
-        """Take the settings of an interval. Node indexes are the same in all intervals."""
+        """Apply the settings of one of the plan's time intervals. Node indexes do not change."""
         self.tree = Tree(plan, self.group.name, interval, self.owner)
         self._sets = LenderSets(self.tree)
         self._leaves: dict[str, Node] = {}
@@ -123,8 +124,8 @@ class Book:
         if agent.active and size.scalars:
             self._shapes[size] += 1
         if self.names is not self._meter.names:
-            # The agent brings a new kind of resource. Rebuild now, so that the resource has an
-            # account before the agent's holdings are recorded.
+            # The agent has a resource that no earlier agent had. Rebuild now, because the resource
+            # must be tracked before the agent's usage is recorded.
             self.names = self._meter.names
             self.rebuild()
         self.is_resized = True
@@ -136,12 +137,13 @@ class Book:
         self.is_resized = True
 
     def rebuild(self) -> None:
-        """Resolve the plan's amounts for the group's current size."""
+        """Recompute ownership and limits, which may be percentages, for the current capacity."""
         self.hosts = self._shapes.total()
         self.total: dict[str, int] = {}
         for size, agents in self._shapes.items():
             add(self.total, size.scalars, agents)
-        # Tasks on inactive agents count as held, but must not use up the other agents' capacity.
+        # Tasks on inactive agents still count as usage. Add their resources to the capacity, so
+        # that they do not reduce what is available on the active agents.
         capacity = dict(self.total)
         for amounts in self._stranded.values():
             add(capacity, amounts)
@@ -151,7 +153,7 @@ class Book:
         else:
             self._resolve_resources(capacity, shapes)
         if self.owner:
-            # Whole hosts are owned, whatever the sizes of their slots.
+            # The owner of these hosts owns their whole capacity, regardless of slot sizes.
             self.columns = [self._owned_whole(each) for each in self.columns]
             self._bounds = [self._owned_whole(each) for each in self._bounds]
             self._claims = [each.owned for each in self.columns]
@@ -194,16 +196,20 @@ class Book:
     def _new_calculators(self, columns: Sequence[Column]) -> list[Calculator]:
         if not self.in_slots:
             return [Calculator(self.tree, columns)]
-        # Tasks need not have the shape of a slot, so each resource is divided on its own.
+        # A task's ratio of CPUs to memory may differ from a slot's, so divide each resource
+        # separately.
         return [Calculator(self.tree, [column]) for column in columns]
 
     def _new_room(self, dimension: int, held: Sequence[int] | None = None) -> Room:
-        """Create the hard-rule accounts of one resource. `held` defaults to no holdings."""
+        """Create the `Room` that enforces limits on one resource. `held` defaults to no usage."""
         held = held or [0] * len(self.tree.nodes)
         return Room(self.tree, self._sets, self._bounds[dimension], held)
 
     def shown(self, amounts: Iterable[int]) -> dict[str, float]:
-        """Convert a vector to the plan's units. In slots, the dominant resource decides."""
+        """Convert amounts to the plan's display units.
+
+        If the plan counts slots, the result is the largest slot count of any one resource.
+        """
         pairs = zip(self.names, amounts, strict=True)
         units = {name: self.in_units(name, milli) for name, milli in pairs}
         return {"slots": max(units.values(), key=abs)} if self.in_slots else units
@@ -224,11 +230,11 @@ class Book:
         return leaf
 
     def is_home(self, leaf: Node) -> bool:
-        """Return whether the book's hosts belong to a leaf or to one of its ancestors."""
+        """Return whether these hosts are owned by the consumer `leaf` or one of its ancestors."""
         return self.tree.owner is not None and self.tree.owner.contains(leaf)
 
     def tier(self, leaf: Node) -> int:
-        """Rank this book in a leaf's order of placement; lower tiers are filled first.
+        """Rank these agents for placing a leaf consumer's tasks. Lower tiers are filled first.
 
         The leaf's own hosts come first, then its ancestors' hosts, then unowned agents, and finally
         the hosts of other consumers.
@@ -237,11 +243,11 @@ class Book:
         return 0 if owner is None else -owner.index if owner.contains(leaf) else 1
 
     def preference(self, leaf: Node) -> tuple[int, int]:
-        """Return a key by which the book that a leaf should fill first sorts first."""
+        """Return a sort key that is lowest for the `Book` that a consumer should fill first."""
         return self.tier(leaf), self.tree.nodes[leaf.index].settings.prefer
 
     def concerns(self, node: Node) -> bool:
-        """Return whether a consumer may use the book's agents, or holds something there."""
+        """Return whether a consumer may use these agents, or already holds resources on them."""
         owner = self.tree.owner
         if owner is None or owner.children or node.contains(owner):
             return True
@@ -256,7 +262,7 @@ class Book:
         return {name: target.total[leaf.index] for name, target in pairs}
 
     def usable_target(self, leaf: Node) -> dict[str, int]:
-        """Return a leaf's target for display, reduced to the part that tasks could use.
+        """Return a leaf consumer's target for display, reduced to what its tasks could use.
 
         In a plan that counts slots, CPUs and memory are divided separately. The target can
         therefore include memory without matching CPUs, or the reverse.
@@ -276,33 +282,34 @@ class Book:
         return found
 
     def has_surplus(self, leaf: Node) -> bool:
-        """Return whether a leaf holds more than its target of any resource."""
+        """Return whether a leaf consumer holds more than its target of any resource."""
         return min(self.deficit(leaf).values()) < 0
 
     def exact_target(self, leaf: Node) -> dict[str, int]:
-        """Return a leaf's target without rounding to whole tasks."""
+        """Return a leaf consumer's target allocation, without rounding to whole tasks."""
         if self._exact is None:
             self._exact = self._compute([each.want for each in self.targets], [1] * len(self.names))
         pairs = zip(self.names, self._exact, strict=True)
         return {name: target.total[leaf.index] for name, target in pairs}
 
     def guarantee(self, leaf: Node) -> dict[str, int]:
-        """Return what a leaf may reclaim as an owner."""
+        """Return the resources that a leaf consumer may reclaim because it owns them."""
         found, index = {}, leaf.index
         for column, target, claims in zip(self.columns, self.targets, self._claims, strict=True):
             owned, own = column.owned[index], target.own[index]
             if own < min(owned, target.want[index]):
-                # The group is now smaller than the total ownership, and the shortage reduces this
-                # leaf's part.
+                # Consumers own more in total than the group now has. Scale this consumer's
+                # guarantee down to the part of its ownership that it can get.
                 found[column.name] = claims[index] * own // owned
             elif claims[index]:
                 found[column.name] = claims[index]
         return found
 
     def available(self, leaf: Node, lent_cpus: int = 0) -> dict[str, int]:
-        """Return how much more a leaf may hold under the hard rules.
+        """Return how much more a leaf consumer may hold under the plan's limits and ownership.
 
-        `lent_cpus` are CPUs of paused tasks. They count as free, and also as held by those tasks.
+        `lent_cpus` is the CPUs of paused tasks. These CPUs count as free, although the paused tasks
+        also still hold them.
         """
         rooms = self.rooms
         if lent_cpus:
@@ -312,19 +319,19 @@ class Book:
         return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in rooms}
 
     def limits(self, column: Column, leaf: Node) -> dict[int, int]:
-        """Return the limits of a leaf and its capped ancestors, by node index.
+        """Return the limits of a leaf consumer and its limited ancestors, by node index.
 
-        Each limit is reduced by the usage in the group's other books.
+        A limit covers the whole group, so the usage in `siblings` is subtracted from each limit.
         """
         nodes = leaf, *leaf.capped
         return {node.index: self.tightest_limit(column, node).left for node in nodes}
 
     def tightest_limit(self, column: Column, node: Node) -> Limit:
-        """Return a consumer's most restrictive limit in this book."""
+        """Return a consumer's most restrictive limit on these agents."""
         return tightest(column, node, self.other_rooms(column.name), self.tree.owner)
 
     def other_rooms(self, name: str) -> Others:
-        """Return the accounts of one resource in the group's other books, with their owners."""
+        """Return the host owner and the `Room` for resource `name` of each sibling `Book`."""
         others = (each for each in self.siblings if each.sizes and name in each.names)
         return [(each.tree.owner, each.rooms[each.names.index(name)]) for each in others]
 
@@ -332,13 +339,13 @@ class Book:
         return bool(self.siblings) and (bool(leaf.capped) or leaf.index in self.tree.limited)
 
     def available_when_empty(self, leaf: Node) -> dict[str, int]:
-        """Return how much a leaf could hold under the hard rules if nobody held anything."""
+        """Return the most that the plan would let a leaf consumer hold if all agents were idle."""
         if not self._empty_rooms:
             self._empty_rooms = [self._new_room(d) for d in range(len(self.names))]
         return {room.column.name: room.available(leaf) for room in self._empty_rooms}
 
     def tasks_within_limit(self, leaf: Node, size: Quantities) -> int:
-        """Return how many tasks of a size the limits of a leaf and its ancestors allow in all."""
+        """Return how many tasks of `size` fit within the limits of a consumer and its ancestors."""
         counts = (
             room.column.limit[node.index] // size[room.column.name]
             for room in self.rooms
@@ -348,7 +355,7 @@ class Book:
         return min(counts, default=UNLIMITED)
 
     def allows_whole(self, leaf: Node, amounts: Quantities) -> bool:
-        """Return whether the first leaf in `order` may take all of `amounts`."""
+        """Return whether `leaf`, the first consumer in the offer order, may take all `amounts`."""
         index = leaf.index
         is_below_target = self._keys[index][0] < IDLE_OWNER
         for room, target in zip(self.rooms, self.targets):  # noqa: B905 (hot path)
@@ -370,20 +377,20 @@ class Book:
         return found
 
     def labels(self) -> list[Target]:
-        """Split the current holdings into what is owned, from pools, and borrowed."""
+        """Split each consumer's current usage into owned, shared-pool and borrowed amounts."""
         return self._compute([room.held for room in self.rooms], self._grains)
 
     # --- Agents ----------------------------------------------------------------------------------
 
     def vacant(self, agent_id: str, name: str) -> int:
-        """Return how much of a counted resource nobody holds on an agent."""
+        """Return the amount of a resource that is neither allocated nor offered on an agent."""
         left = self.sizes[agent_id].scalars.get(name, 0)
         for held in self.holdings.get(agent_id, _NO_HOLDINGS).values():
             left -= held.get(name, 0)
         return left
 
     def is_closed(self, agent_id: str, leaf: Node) -> bool:
-        """Return whether an agent is closed to a leaf.
+        """Return whether an agent is closed to the tasks of a leaf consumer.
 
         An agent is closed if it has no slots, or if its group is exclusive and another consumer
         uses the agent.
@@ -398,7 +405,7 @@ class Book:
     # --- Holdings --------------------------------------------------------------------------------
 
     def put(self, agent_id: str, held: Mapping[Pair, Quantities], *, is_news: bool = True) -> None:
-        """Replace the holdings on an agent.
+        """Replace the record of the resources that each framework holds on an agent.
 
         Pass `is_news=False` when only undoing tentative charges, which cannot change the targets.
         """
@@ -418,7 +425,7 @@ class Book:
                     self.note_drift(leaf)
 
     def note_drift(self, leaf: Node) -> None:
-        """Record that the holdings of a leaf have changed, if that may change the targets."""
+        """Set `drifted` if a change in this consumer's usage may change the targets."""
         self.drifted |= leaf.index not in self.unbounded or self._shares_limits(leaf)
 
     def _strand(self, agent_id: str, holdings: Iterable[Quantities]) -> None:
@@ -430,7 +437,10 @@ class Book:
         self.is_resized |= total != before
 
     def charge(self, agent_id: str, pair: Pair, amounts: Quantities, sign: int = 1) -> Node:
-        """Add to a holding, or subtract if `sign` is -1, until the next `put`. Return its leaf."""
+        """Add `amounts` to a framework's usage on an agent, and return its leaf consumer.
+
+        A `sign` of -1 subtracts instead. The change lasts until the next `put` for the agent.
+        """
         before = self.holdings.get(agent_id, _NO_HOLDINGS)
         held = amounts
         if pair in before or sign < 0:
@@ -439,7 +449,10 @@ class Book:
         return self._change(pair, amounts, sign)
 
     def grant(self, agent_id: str, pair: Pair, amounts: Quantities) -> Node:
-        """Charge an offer, move its leaf behind leaves of equal rank, and return the leaf."""
+        """Count an offer as usage, and return the framework's leaf consumer.
+
+        The consumer moves behind consumers of equal rank in the offer order.
+        """
         leaf = self.charge(agent_id, pair, amounts)
         self._turns[leaf.index] = self._turn = self._turn + 1
         return leaf
@@ -468,10 +481,13 @@ class Book:
         first: Vector,
         floors: Mapping[int, Quantities] | None = None,
     ) -> None:
-        """Recompute the targets from the demand of each leaf, by node index.
+        """Recompute each leaf consumer's target allocation from the demand.
 
-        Targets are rounded to `grains`. `first` is the size of one task of the unplanned roles.
-        `floors` holds the advance reservations of the leaves.
+        Args:
+            wants: The demand of each leaf, by node index.
+            grains: For each resource, the amount to which targets are rounded.
+            first: The size of one task of the roles that the plan does not list.
+            floors: The advance reservations of each leaf, which are its minimum target.
         """
         self._grains, self._first, self.unbounded = grains, first, unbounded
         self._floors = floors or {}
@@ -490,7 +506,7 @@ class Book:
         return dict(zip(self.names, self._grains, strict=True))
 
     def exact_targets_for(self, wants: Mapping[int, Quantities]) -> dict[int, dict[str, int]]:
-        """Return the unrounded targets that another demand would give the leaves, by node index."""
+        """Return the unrounded targets for the hypothetical demand `wants`, by node index."""
         targets = self._compute(self._table(wants), [1] * len(self.names))
         pairs = list(zip(self.names, targets, strict=True))
         return {index: {name: each.total[index] for name, each in pairs} for index in wants}
@@ -503,7 +519,7 @@ class Book:
         return table
 
     def _limited(self, column: Column) -> Column:
-        """Reduce the limits by what is held in the group's other books."""
+        """Return `column` with its limits reduced by the usage on the group's other agents."""
         left = list(column.limit)
         for index, node in self.tree.limited.items():
             left[index] = self.tightest_limit(column, node).left
@@ -532,7 +548,7 @@ class Book:
             del self._order[bisect_left(self._order, self._keys.pop(index))]
 
     def order(self) -> list[Key]:
-        """Return the sorted keys of the leaves that have frameworks."""
+        """Return the sort keys of the leaf consumers that have frameworks, in offer order."""
         order, keys = self._order, self._keys
         while self._moved:
             if (index := self._moved.pop()) in keys:

@@ -16,8 +16,8 @@ from mesos_py.resources import Resources
 
 # How long a decline or a commit counts as evidence.
 EVIDENCE_S: Final = 30.0
-# A need's claims may be rejected to steer them to better agents, but only for this long in each
-# period of EVIDENCE_S.
+# The allocator may reject a transaction's tasks to steer them to preferred agents. For each `Need`,
+# it does so for at most this long in every period of EVIDENCE_S.
 STEERING_S: Final = 2.0
 
 
@@ -96,7 +96,10 @@ class Demand:
         return self._evidence.get(contender, _NO_EVIDENCE).committing_until_s
 
     def can_use(self, contender: Contender, resources: Resources) -> bool:
-        """Return whether the resources fit a declared need or, without needs, a recent task."""
+        """Return whether `resources` can fit one of the framework's tasks.
+
+        The task size comes from a declared `Need` or, if there is none, from the last launch.
+        """
         scalars = resources.plain.scalars
         if contender.needs:
             return any(covers(scalars, need.resources.scalars) for need in contender.needs)
@@ -143,7 +146,7 @@ class Demand:
         return before <= now_s
 
     def steer(self, contender: Contender, need_name: str, now_s: float) -> bool:
-        """Record a claim that skips a better agent. Return whether to reject the claim."""
+        """Record a launch that bypasses a preferred agent. Return whether to reject the launch."""
         began = self.of(contender).steered_s
         for name in list(takewhile(lambda each: began[each] + EVIDENCE_S <= now_s, began)):
             del began[name]
@@ -157,7 +160,7 @@ class Demand:
         return was_idle
 
     def forget_proof(self, contender: Contender) -> None:
-        """Make the next reclaim for a framework start with a small step again."""
+        """Reset a framework's launch record, so that reclaim for it restarts with a few tasks."""
         if contender in self._evidence:
             self._evidence[contender].proven = 0
 

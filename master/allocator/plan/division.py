@@ -19,12 +19,13 @@ _MAX_SEARCH_STEPS: Final = 24
 
 @dataclass(slots=True)
 class Rounding:
-    """How to round a series of divisions, so that their errors do not add up.
+    """Rounding state shared by several `divide` calls, so that rounding errors do not add up.
 
     Attributes:
-        grain: Parts are multiples of this, unless they satisfy a need or use up the amount.
-        has_some: Whether an index has got anything in earlier divisions.
-        owed: By index, the exact parts so far minus the rounded ones.
+        grain: Each part is a multiple of this amount, unless the part meets a recipient's whole
+            demand or is all that remains.
+        has_some: Tests whether a recipient, by index, got anything in earlier calls.
+        owed: Each recipient's accumulated rounding error: exact parts minus rounded parts.
     """
 
     grain: int = 1
@@ -35,10 +36,11 @@ class Rounding:
 def divide(
     amount: int, needs: Mapping[int, int], weights: Sequence[int], rounding: Rounding | None = None
 ) -> dict[int, int]:
-    """Divide an amount in proportion to positive weights, giving nobody more than it needs.
+    """Divide `amount` in proportion to positive weights, capping each entry at its `needs` value.
 
-    Leftover units go to the entries that would otherwise get nothing, then to the largest
-    remainders including those of earlier divisions, and on ties to the lowest index.
+    Units left over from rounding go first to entries that would otherwise get nothing. They go next
+    to the entries with the largest rounding remainder, including remainders from earlier calls. The
+    lowest index wins a tie.
     """
     if sum(needs.values()) <= amount:
         return dict(needs)

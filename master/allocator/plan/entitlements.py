@@ -29,7 +29,7 @@ def of_consumer(state: PlanState, path: str) -> tuple[dict[str, int], dict[str, 
 
 
 def of_role(state: PlanState, roster: Roster, role: str) -> Entitlement:
-    """Return a role's ownership, and the lower of its limits in the plan and in its policy."""
+    """Return a role's ownership and limit. The lower of the plan and role policy limits applies."""
     known = roster.roles.get(role)
     owned, limit = of_consumer(state, role) if role in state.plan.consumers else ({}, {})
     if known is not None:
@@ -39,7 +39,7 @@ def of_role(state: PlanState, roster: Roster, role: str) -> Entitlement:
 
 
 def of_frameworks(state: PlanState, roster: Roster) -> dict[tuple[str, str], Quantities]:
-    """Split what each leaf owns evenly among its users, and then among their frameworks."""
+    """Split each leaf consumer's ownership evenly among its users, then among their frameworks."""
     by_leaf: dict[str, dict[tuple[str, str], list[Contender]]] = {}
     for contender in roster.all_contenders():
         users = by_leaf.setdefault(state.default_book.leaf(contender.role).path, {})

@@ -15,11 +15,12 @@ from mesos_py.resources import Resources
 
 
 class PlanGate(Gate):
-    """A `Gate` that also keeps claims from bypassing a plan's order of offers.
+    """A `Gate` that also keeps transactions from bypassing a resource plan's offer order.
 
-    Frameworks with needs have bookings. For those without, a claim may exceed its consumer's target
-    only on an agent that no hungry consumer below its target could use. Claims for a named need
-    also follow the order of placement on owned hosts.
+    Bookings protect only frameworks that declare a `Need`. To protect the other frameworks, a
+    transaction may not exceed its consumer's target on an agent that a consumer below its target
+    wants and could use. Tasks launched for a named `Need` must also follow the placement order for
+    owned hosts.
     """
 
     _headroom: PlanHeadroom
@@ -43,11 +44,11 @@ class PlanGate(Gate):
         return Skip("plan", text, agent_id)
 
     def _fills_first(self, book: Book, leaf: Node, resources: Resources) -> Book | None:
-        """Return a preferred book that has room for the claim, such as the leaf's own hosts.
+        """Return the `Book` of preferred agents, such as owned hosts, that could fit the task.
 
-        A framework cannot see who owns a host, and commits a new need before the need has bookings.
-        Rejecting the claim makes the framework wait for its bookings. Rejections stop after a short
-        time, in case the framework cannot use the preferred hosts.
+        A framework cannot see who owns a host, and may commit a task before the allocator has
+        booked an agent for it. Rejecting the task makes the framework wait for that booking.
+        Rejections stop after a short time, in case the framework cannot use the preferred hosts.
         """
         if not (book.siblings and self._need_name) or resources.has_reserved:
             return None
@@ -60,7 +61,7 @@ class PlanGate(Gate):
         return found if may_reject else None
 
     def _rival(self, book: Book, leaf: Node, agent_id: str, free: Resources) -> Node | None:
-        """Return another leaf below its target that would take the agent's free resources."""
+        """Return another consumer that is below its target and would take `free`, if any."""
         headroom, agent = self._headroom, self._agents[agent_id]
         demand = headroom.state.demand
         for other in (each for each in book.below_target() if each is not leaf):

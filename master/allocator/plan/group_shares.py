@@ -1,10 +1,12 @@
-"""Compute shares over a whole group whose owned hosts have books of their own.
+"""Compute fair shares across a resource group that is split into several `Book` objects.
 
-The targets of one book depend on where tasks happen to run, and waiting work counts in every book.
-Suppose that `a` fills a borrowed host, `b` fills an unowned agent of the same size, and both want
-more. Each consumer is below its target in the other's book, but preempting would only swap their
-places. A task is therefore preempted for a share only if the shares of the whole group allow that
-too.
+Each owner's hosts have a separate `Book`. The targets in one book depend on where tasks happen to
+run, and waiting tasks count as demand in every book.
+
+Suppose that consumer `a` fills a borrowed host, consumer `b` fills an unowned agent of the same
+size, and both want more. Each consumer is below its target in the other's book, but preempting
+would only swap their places. To prevent such swaps, fair-share preemption must also be justified by
+the shares of the whole group.
 """
 
 from __future__ import annotations
@@ -21,19 +23,19 @@ from master.allocator.scheduler.entitlement import has_room
 from master.allocator.scheduler.shares import Key, Node, ShareTree
 from master.allocator.scheduler.waits import Wait
 
-# A sum of targets within this fraction of a whole number of tasks counts as that number.
+# The relative tolerance for rounding a sum of targets to a whole number of tasks.
 _ROUNDING_ERROR = 0.002
 
 
 class GroupShares:
-    """The shares of consumers, users and frameworks in all books of one group, for one pass."""
+    """The group-wide fair shares of consumers, users and frameworks, for one scheduling pass."""
 
     def __init__(self, policy: Retargeting, surveys: Sequence[Survey]) -> None:
         self._policy = policy
         self._surveys = surveys
 
     def protect(self, survey: Survey) -> None:
-        """Protect the tasks in one book as far as they are within their share of the group."""
+        """Protect the tasks in one `Book` from preemption, up to their group-wide fair share."""
         others = [each.shares.nodes for each in self._surveys if each is not survey]
         for key, node in survey.shares.nodes.items():
             if any(node.held.values()):
@@ -41,14 +43,15 @@ class GroupShares:
                 node.protected = _Protected(self, node, elsewhere)
 
     def covers(self, wait: Wait, level: int, *, rounds_up: bool) -> bool:
-        """Return whether the group's shares cover one more task of a need.
+        """Return whether one more task of `wait` is within the group-wide fair shares.
 
-        The check covers the need's path in the share tree from `level` downwards. With `rounds_up`,
-        the shares only have to cover a part of the task.
+        The framework's path in the share tree is checked from depth `level` downwards. With
+        `rounds_up`, the shares only have to cover a part of the task.
         """
         pair = wait.contender.pair
         path = self._tree.path(*pair)
-        # The pass records its placements and victims in the trees of the books.
+        # Sum the usage again, because the scheduling pass records placements and preemptions only
+        # in the share tree of each `Book`.
         for node, *parts in zip(path, *(s.shares.path(*pair) for s in self._surveys), strict=True):
             node.held = {}
             for part in parts:
@@ -61,13 +64,13 @@ class GroupShares:
         return has_room(nodes, wait)
 
     def protected_share(self, key: Key, name: str) -> int:
-        """Return how much a node may hold in the group without being above its share."""
+        """Return how much a share-tree node may hold in the group without exceeding its share."""
         node = self._tree.nodes.get(key)
         return 0 if node is None else node.protected_share(name)
 
     @cached_property
     def _tree(self) -> ShareTree:
-        """The group's share tree. It is built only if a pass considers a victim."""
+        """The group's share tree, built only when the scheduling pass considers a preemption."""
         policy, first = self._policy, self._surveys[0]
         agents = sum(survey.agents for survey in self._surveys)
         tree = first.shares.empty_copy(policy.reach.capacity(agents))
@@ -91,10 +94,11 @@ class GroupShares:
         return tree
 
     def _targets(self, consumers: Mapping[int, Node]) -> dict[int, dict[str, int]]:
-        """Divide one book after another, so that each task counts once wherever it runs.
+        """Return the group-wide target of each leaf consumer, by leaf index.
 
-        The books follow the order of placement: a leaf's own hosts, the hosts of branches, unowned
-        agents, and borrowed hosts. Consumers and the result are indexed by leaf.
+        Demand is assigned to one `Book` after another, so that each task counts only once. The
+        books are taken in placement order: a consumer's own hosts, its ancestors' hosts, unowned
+        agents, and borrowed hosts.
         """
         surveys = sorted(self._surveys, key=lambda survey: _position(survey.book))
         names = {name for survey in surveys for name in survey.book.names}
@@ -130,14 +134,14 @@ class GroupShares:
         return max(column.limit[index] for column in columns if column.name == name)
 
     def _could_use(self, survey: Survey, index: int) -> Quantities:
-        """Return a leaf's demand in a book, plus what the leaf holds in the other books."""
+        """Return a leaf consumer's demand in one `Book`, plus its usage elsewhere in the group."""
         book = survey.book
         found = subtract(self._held.get(index, {}), survey.held_by_leaf.get(index, {}))
         add(found, {n: each.want[index] for n, each in zip(book.names, book.targets, strict=True)})
         return found
 
     def _wanted_at_home(self, survey: Survey, index: int) -> Quantities:
-        """Return how much of its own hosts a leaf would use if its running tasks were there."""
+        """Return a consumer's demand for its own hosts, counting tasks that run elsewhere."""
         book = survey.book
         found = dict(self._held.get(index, {}))
         for wait, count in self._policy.at_home.items():
@@ -148,7 +152,7 @@ class GroupShares:
 
     @cached_property
     def _held(self) -> dict[int, dict[str, int]]:
-        """What each leaf held in the group when the pass began."""
+        """Each leaf consumer's usage in the group at the start of the scheduling pass."""
         found: dict[int, dict[str, int]] = {}
         for survey in self._surveys:
             for index, held in survey.held_by_leaf.items():
@@ -157,9 +161,9 @@ class GroupShares:
 
 
 class _Protected(Mapping[str, int]):
-    """A node's protected share in one book.
+    """The resources of a share-tree node that are protected from preemption in one `Book`.
 
-    The share grows as the pass preempts the node's tasks in the group's other books.
+    The amount grows as the scheduling pass preempts the node's tasks elsewhere in the group.
     """
 
     def __init__(self, group: GroupShares, node: Node, elsewhere: Sequence[Node]) -> None:
@@ -180,12 +184,12 @@ class _Protected(Mapping[str, int]):
 
 
 def _position(book: Book) -> int:
-    """Return a key that sorts the hosts of branches, deepest first, before the other books."""
+    """Return a sort key that puts hosts owned by parent consumers first, deepest owner first."""
     owner = book.tree.owner
     return 0 if owner is None else -owner.index if owner.children else 1
 
 
 def _snapped(milli: int, grain: int) -> int:
-    """Remove the error that comes from rounding the target in each book to thousandths."""
+    """Round a sum of targets to a multiple of `grain` if it differs only by rounding error."""
     nearest = round(milli / grain) * grain
     return nearest if abs(nearest - milli) <= _ROUNDING_ERROR * nearest else milli

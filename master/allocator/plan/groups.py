@@ -23,7 +23,7 @@ _ALWAYS_METERED: Final = ("cpus", "mem", "gpus")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Size:
-    """What an agent adds to its group: the resources that the plan counts, and its slots."""
+    """The capacity that an agent contributes to its group, in resources and in slots."""
 
     scalars: Mapping[str, int]
     slots: int = 0
@@ -44,15 +44,15 @@ def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
 
 
 class HostOwners:
-    """The consumers that own hosts in one interval."""
+    """The consumers that own specific hosts during one time interval of a resource plan."""
 
     def __init__(self, plan: Plan, interval: str) -> None:
         self.hosts = plan.owned_hosts(interval)
 
     def matching(self, agent: AgentRow) -> Iterator[str]:
-        """Yield the consumers that name an agent, then those whose condition it meets.
+        """Yield the consumers whose `owned_hosts` match an agent. The first one owns the agent.
 
-        The agent belongs to the first.
+        Matches by host name come before matches by condition.
         """
         if not self.hosts:
             return
@@ -121,7 +121,7 @@ class Meter:
 
 
 def units_of(plan: Plan, size: Size) -> Vector:
-    """Return a size in the units of the plan's amounts."""
+    """Convert an agent's size to the units that the plan counts: slots or resource amounts."""
     if plan.rules.units == "slots":
         return (size.slots,)
     return tuple([size.scalars.get(name, 0) for name in plan.dimensions])

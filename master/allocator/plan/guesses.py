@@ -1,4 +1,4 @@
-"""Infer the demand of frameworks that do not declare needs, and decide how much to reclaim for it.
+"""Infer the demand of frameworks that declare no `Need`, and decide how much to reclaim for them.
 
 Inferred demand may be wrong, so such a framework gets resources in growing steps. The first step
 reclaims a quarter of what the consumer owns, or one task if the consumer already holds all that it
@@ -26,12 +26,14 @@ from mesos_py.resources import Resources
 FIRST_STEP_DIVISOR: Final = 4
 # A framework that uses at least this fraction of a resource in an offer probably wants more.
 HUNGRY_USE: Final = 0.9
-# The delay between the cycle that finds a guess and the first pass for it.
+# The delay between inferring new demand and the first scheduling pass that acts on it.
 _FIRST_PASS_S: Final = 0.01
 
 
 class Guesser:
-    """The updater of `Scheduler.guesses`. Guesses are revised at most once per round.
+    """The updater of `Scheduler.guesses`, the demand inferred for frameworks that declare none.
+
+    The inferred demand is revised at most once per preemption round.
 
     Attributes:
         wake_s: When a cycle should run to revise the guesses.
@@ -43,17 +45,17 @@ class Guesser:
         self.wake_s = math.inf
 
     def hurry(self, contender: Contender) -> None:
-        """Revise the guesses before the next pass, if this framework has a guess."""
+        """Have the framework's inferred demand, if any, revised before the next scheduling pass."""
         if contender in self._scheduler.guesses:
             self._due_s = self.wake_s = -math.inf
 
     def before_cycle(self, state: PlanState, now_s: float, *, has_new_rules: bool) -> None:
-        """Revise the guesses that the cycle's pass is about to act on."""
+        """Revise the inferred demand, if due, before the cycle's scheduling pass acts on it."""
         if has_new_rules or (self._scheduler.guesses and now_s >= self._due_s):
             self._update(state, now_s, now_s)
 
     def after_cycle(self, state: PlanState, now_s: float) -> None:
-        """Revise the guesses if consumers are still below their targets after a cycle."""
+        """Revise the inferred demand if an allocation cycle left consumers below their targets."""
         self.wake_s = math.inf
         if self._scheduler.victim_policy is None or state.plan.rules.reclaim_on != "hungry":
             return
@@ -80,7 +82,8 @@ class Guesser:
             found = guesses(state, paid, now_s, is_unlimited=state.is_rebalancing)
         for contender in scheduler.guesses.keys() - found.keys():
             state.demand.forget_proof(contender)
-        # A pass over a large plan is slow, and for the same guesses it rarely finds anything new.
+        # If the inferred demand is unchanged, request a scheduling pass only occasionally. A pass
+        # over a large plan is slow, and would rarely find anything new.
         is_overdue = now_s >= self._passed_s + DRIFT_FACTOR * state.refresh_s
         if found != scheduler.guesses or (found and is_overdue):
             scheduler.guesses, scheduler.wake_s = found, min(scheduler.wake_s, pass_s)
@@ -97,7 +100,7 @@ class Guesser:
         offer: Grant,
         tasks: Sequence[Resources],
     ) -> bool:
-        """Learn the size of a framework's tasks. Return whether it may want more."""
+        """Record the size of launched tasks. Return whether the framework may want more."""
         is_proof = self._paid_for(contender, offer.agent_id) is not None
         book.stale |= state.demand.record_launch(contender, tasks, is_proof=is_proof)
         if is_proof:
@@ -127,14 +130,14 @@ class Guesser:
     def went_idle(
         self, state: PlanState, book: Book, contender: Contender, now_s: float, refuse_s: float
     ) -> None:
-        """Count a framework as wanting only what it holds, until it is polled again."""
+        """Assume that a framework wants no more resources, until a later offer tests it again."""
         poll_s = now_s + max(EVIDENCE_S, refuse_s)
         if state.demand.record_decline(contender, book.group.name, poll_s):
             self.hurry(contender)
             state.invalidate()
 
     def _paid_for(self, contender: Contender, agent_id: str) -> Wait | None:
-        """Return the framework's wait for which tasks were preempted on an agent."""
+        """Return the framework's `Wait` for which tasks were preempted on an agent, if any."""
         for booking in self._scheduler.calendar.on(agent_id):
             if booking.owner is contender and booking.wait.paid:
                 return booking.wait
@@ -144,10 +147,11 @@ class Guesser:
 def guesses(
     state: PlanState, paid: Mapping[Contender, int], now_s: float, *, is_unlimited: bool
 ) -> dict[Contender, Guess]:
-    """Infer a need for each hungry framework whose consumer is short of at least one task.
+    """Infer a `Need` for each `HUNGRY` framework whose consumer is short of at least one task.
 
-    `paid` is the number of tasks for which resources are already being reclaimed, by framework.
-    With `is_unlimited`, a need covers the consumer's whole deficit instead of one step.
+    Args:
+        paid: By framework, the number of tasks for which resources are already being reclaimed.
+        is_unlimited: Whether to request the consumer's whole deficit at once instead of in steps.
     """
     found: dict[Contender, Guess] = {}
     if state.plan.rules.reclaim_on != "hungry":
@@ -183,18 +187,19 @@ def _step(book: Book, leaf: Node, size: Quantities, proven: int | None) -> int:
     if proven is None:
         return max(as_owner, lacking)
     if as_owner:
-        # Reclaim beyond the ownership only after the consumer uses all that it owns.
+        # Limit this step to what the consumer owns. More is reclaimed only once all of that is in
+        # use.
         first = math.ceil(_tasks_in(owned, size) / FIRST_STEP_DIVISOR)
         return min(first + proven, as_owner)
     if lacking and any(held.values()):
-        # Use the unrounded target, because a pass does not reclaim the part that comes only from
-        # rounding up.
+        # Use the unrounded target, because the scheduling pass never preempts for the amount that
+        # rounding adds to a target.
         exact = {name: milli - held[name] for name, milli in book.exact_target(leaf).items()}
         lacking = min(lacking, _tasks_in(exact, size))
     return min(1 + proven, lacking)
 
 
 def _tasks_in(amounts: Quantities, size: Quantities) -> int:
-    """Return how many tasks fit, judged by the resources that `amounts` names."""
+    """Return how many tasks of `size` fit in `amounts`, ignoring resources not in `amounts`."""
     named = {name: milli for name, milli in size.items() if name in amounts}
     return times_in(amounts, named) if named else 0

@@ -37,23 +37,23 @@ from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 _BLOCKED: Final = Part(EMPTY, "plan")
 _PLAN_STAGES: Final = ("poll", "target")
 _PROCESSORS: Final = ("cpus", "gpus")
-# If the full order is this many times longer than the list of candidates, sort the candidates'
-# leaves directly.
+# If there are this many times more consumers than candidate frameworks, sort only the candidates'
+# consumers instead of scanning the whole offer order.
 _SPARSE: Final = 8
 
 
 class PlanHeadroom(Headroom):
-    """A `Headroom` that also enforces a plan, once `set_state` has been called.
+    """A `Headroom` that also enforces a resource plan, once `set_state` has been called.
 
     Attributes:
-        polled: By group, the idle frameworks that are due an offer.
-        blocked: By book, the frameworks from which free resources were withheld.
+        polled: By group, the idle frameworks that are due an offer to test their demand.
+        blocked: By `Book` name, the frameworks from which the plan withheld free resources.
     """
 
     has_plan = False
 
     def set_state(self, state: PlanState, scheduler: Scheduler) -> None:
-        """Enforce a plan."""
+        """Start enforcing the resource plan in `state`."""
         self.has_plan, self.state, self._scheduler = True, state, scheduler
         self.polled: dict[str, dict[Contender, None]] = {g.name: {} for g in state.plan.groups}
         self.blocked = {name: Blocked() for name in state.books}
@@ -64,7 +64,7 @@ class PlanHeadroom(Headroom):
         return self.copy_under(self.state.copy(), self._scheduler, view)
 
     def copy_under(self, state: PlanState, scheduler: Scheduler, view: ClusterView) -> PlanHeadroom:
-        """Return an independent copy that enforces a plan, and on which `begin` has been called."""
+        """Return an independent copy that enforces the plan in `state`, with `begin` called."""
         made = PlanHeadroom(self.options, self._roster, self._agents, self.admission.copy())
         made.now_s = self.now_s
         made.set_state(state, scheduler)
@@ -76,8 +76,8 @@ class PlanHeadroom(Headroom):
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
         self._loans = Loans(self.holds.lent)
-        # The progress of `has_room` by book and framework: the last agent that had room, and the
-        # agents still to examine.
+        # Where each `has_room` search resumes, by `Book` name and framework: the last agent that
+        # could fit a task, and the agents still to examine.
         self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
         if self.has_plan and self.state.touched:
             self.state.sync(view)
@@ -119,7 +119,7 @@ class PlanHeadroom(Headroom):
             self._end_poll(book, contender)
 
     def charge_plan(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
-        """Account for a grant of unreserved resources in the plan's books only."""
+        """Record a grant of unreserved resources in the plan's accounting, but not in quota."""
         book = self.state.placed[agent.agent_id]
         leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
         self._loans.touch(agent.agent_id)
@@ -148,8 +148,8 @@ class PlanHeadroom(Headroom):
         if book.in_slots and not agent.total.has_reserved:
             free = self._view.free(agent.agent_id).scalars
             if "cpus" in book.sizes[agent.agent_id].scalars and free.keys().isdisjoint(_PROCESSORS):
-                # All CPUs are busy. An offer of the leftover memory would be useless, yet count as
-                # slots.
+                # All CPUs are busy, so make no offer. The leftover memory could not run a task, but
+                # an offer of it would still count against the consumer's slots.
                 return ()
         if stage == "poll":
             polled = self.polled[book.group.name]
@@ -157,18 +157,19 @@ class PlanHeadroom(Headroom):
         return self._walk(self._keys(book, agent, contenders), stage, sorter, contenders)
 
     def _keys(self, book: Book, agent: AgentRow, only: Collection[Contender] | None) -> list[Key]:
-        """Return the keys of the leaves that may be able to take something from an agent."""
+        """Return the sort keys of the consumers that might use an agent, in offer order."""
         order = book.order()
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
-        # Skip this shortcut if there are windows or paused tasks, whose CPUs may be usable even
-        # when the pools are empty.
+        # As a shortcut, consider only owners once the shared pools are empty. The shortcut is not
+        # valid with advance reservations or paused tasks, whose CPUs others may still use.
         for room in () if agent.windows or self._loans else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
                 continue
             if book.vacant(agent.agent_id, name) > 0:
-                # The pools are empty, so only owners can take the free resources.
+                # The shared pools are empty, so only consumers that hold less than they own can
+                # take the free resources.
                 owners = self.blocked[book.name].skip_all_but_owners(room)
                 return [key for key in order if key[-1] in owners]
         return order
@@ -188,7 +189,7 @@ class PlanHeadroom(Headroom):
                     yield contender
 
     def follows_only_targets(self) -> bool:
-        """Return whether no rule but a plan's targets and hard rules applies to this cycle."""
+        """Return whether the resource plan is the only restriction on this allocation cycle."""
         if not self.has_plan or self.state.has_preferences or any(self.polled.values()):
             return False
         limits_offers = self.options.max_offer or self.options.min_offer_share
@@ -199,7 +200,7 @@ class PlanHeadroom(Headroom):
     def whole_taker(
         self, sorter: Sorter, agent: AgentRow, free: Resources, only: Collection[Contender] | None
     ) -> Contender | None:
-        """Return the first framework in the order, if it may take all of `free`."""
+        """Return the first framework in the offer order, if it may take all of `free`."""
         book = self.state.placed[agent.agent_id]
         if "cpus" not in free.scalars or self.calendar.on(agent.agent_id):
             return None
@@ -235,9 +236,9 @@ class PlanHeadroom(Headroom):
     def _allowance(
         self, contender: Contender, agent: AgentRow, *, may_borrow: bool = True
     ) -> dict[str, int]:
-        """Return the most that the plan's hard rules allow a framework to take on an agent.
+        """Return the most that the plan's limits and ownership let a framework take on an agent.
 
-        With `may_borrow`, that includes the idle CPUs of the agent's paused tasks.
+        With `may_borrow`, the result includes the idle CPUs of the agent's paused tasks.
         """
         book, role = self.state.placed[agent.agent_id], contender.role
         leaf = book.leaf(role)
@@ -283,7 +284,10 @@ class PlanHeadroom(Headroom):
     def _cut_to_goal(
         self, book: Book, contender: Contender, stage: Stage, most: dict[str, int], free: Quantities
     ) -> None:
-        """Cap `most` in place, so that the leaf stays within its target or its poll size."""
+        """Reduce `most` in place, so that an offer keeps the consumer within its target.
+
+        In the "poll" stage, the result of `_poll_size` replaces the target.
+        """
         leaf = book.leaf(contender.role)
         goal = _poll_size(book, contender) if stage == "poll" else book.target(leaf)
         for name, held in book.held(leaf).items():
@@ -327,7 +331,7 @@ class PlanHeadroom(Headroom):
     # --- Preferred groups ------------------------------------------------------------------------
 
     def _preferred(self, book: Book, contender: Contender) -> Book | None:
-        """Return a book that the consumer prefers and that can still serve the framework."""
+        """Return a `Book` that the consumer prefers to `book` and that can serve the framework."""
         if not self.state.has_preferences:
             return None
         leaf = book.leaf(contender.role)
@@ -335,11 +339,11 @@ class PlanHeadroom(Headroom):
         preference = book.preference(leaf)
         for other in self.state.books.values():
             if other.hosts and other.preference(leaf) < preference:
-                # A pass reclaims this owner's resources in the preferred book, and books another
-                # group only if that fails.
+                # If the consumer holds less than it owns on the preferred agents, the scheduling
+                # pass reclaims resources there. Another group is used only if that reclaim fails.
                 is_reclaiming = reclaims and other.key(leaf.index)[0] == OWN
-                # A decline applies to a whole group, so ignore it when comparing two books of one
-                # group.
+                # Declining an offer marks a framework as idle in the whole group. That mark says
+                # nothing about which agents to prefer within one group, so ignore it there.
                 is_idle = other.group is not book.group and self.state.demand.is_idle(
                     contender, other.group.name
                 )
@@ -350,10 +354,10 @@ class PlanHeadroom(Headroom):
         return None
 
     def _has_offers_enough(self, book: Book, contender: Contender) -> bool:
-        """Return whether a framework uses a book, and already has offers for its waiting tasks.
+        """Return whether a framework uses `book`'s agents and has offers for all waiting tasks.
 
-        With offers from a less preferred book as well, the framework might launch its tasks there
-        instead.
+        Such a framework must not be offered less preferred agents too, because it might launch its
+        tasks on them instead.
         """
         needs, pair = contender.needs, contender.pair
         if not needs or pair not in book.held_by:
@@ -370,9 +374,9 @@ class PlanHeadroom(Headroom):
         return any(counted.values()) and covers(offered, counted)
 
     def has_room(self, book: Book, contender: Contender, need: Need | None = None) -> bool:
-        """Return whether a book has room for one task of a need.
+        """Return whether one of `book`'s agents can fit a task of `need` now.
 
-        The default is the framework's last declared need or, if it has none, a guessed task size.
+        `need` defaults to the framework's last declared `Need`, or else to an inferred task size.
         """
         if need is None:
             guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
@@ -380,7 +384,8 @@ class PlanHeadroom(Headroom):
         size = need.resources
         if not size or _exceeds(size.scalars, book.available(book.leaf(contender.role))):
             return False
-        # Room only shrinks during a cycle, so each search goes on where the last one has stopped.
+        # Free resources only shrink during an allocation cycle, so an agent that was too full stays
+        # too full. Resume the search where the previous one stopped.
         first, others = self._searches.get((book.name, contender)) or ("", None)
         if others is None:
             reach = self._scheduler.reach_index.at(self.now_s)
@@ -392,7 +397,7 @@ class PlanHeadroom(Headroom):
         return bool(found)
 
     def _is_usable(self, book: Book, contender: Contender, agent_id: str, size: Resources) -> bool:
-        """Return whether a framework could be offered room for a task on an agent."""
+        """Return whether a framework could be offered enough for a task of `size` on an agent."""
         agent = self._agents.get(agent_id)
         if agent is None or agent_id not in book.sizes:
             return False
@@ -416,7 +421,7 @@ def _exceeds(amounts: Quantities, most: Quantities) -> bool:
 
 
 def _poll_size(book: Book, contender: Contender) -> dict[str, int]:
-    """Return what a framework's leaf would hold if every consumer had demand, in whole slots."""
+    """Return what a framework's consumer would hold if all consumers had demand, in whole slots."""
     leaf, found = book.leaf(contender.role), {}
     for column in book.columns:
         slot = book.slot.get(column.name) or 1

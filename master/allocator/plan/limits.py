@@ -1,8 +1,8 @@
-"""Apply a consumer's limits across the books of one group.
+"""Apply a consumer's limits across all agents of one resource group.
 
-Each owner's hosts have a book of their own, but a limit must not start again in each book. `limit`
-counts what is held in all books of the group. `borrow_limit` and `share_limit` count what is held
-on all owned hosts together.
+Each owner's hosts are tracked in a separate `Book`, but a consumer must not get its full limit once
+per book. `limit` applies to the usage in all books of the group together. `borrow_limit` and
+`share_limit` apply to the usage on all owned hosts together.
 """
 
 from __future__ import annotations
@@ -13,12 +13,19 @@ from typing import NamedTuple, TypeAlias
 from master.allocator.plan.room import Room
 from master.allocator.plan.tree import UNLIMITED, Column, Node
 
-# For each other book of a group, the owner of its hosts and its accounts of one resource.
+# For each other `Book` of a group: the consumer that owns its hosts, and its `Room` for one
+# resource.
 Others: TypeAlias = Sequence[tuple[Node | None, Room]]
 
 
 class Limit(NamedTuple):
-    """A limit on one resource: the setting's name, its value, and the part left for this book."""
+    """A consumer's limit on one resource.
+
+    Attributes:
+        key: The name of the plan setting, such as "borrow_limit".
+        value: The configured limit.
+        left: The limit minus the consumer's usage in the group's other `Book` objects.
+    """
 
     key: str
     value: int
@@ -26,18 +33,18 @@ class Limit(NamedTuple):
 
 
 def overall(column: Column, node: Node, others: Others) -> Limit:
-    """Return what a consumer's `limit` allows it to hold in one book of a group."""
+    """Return a consumer's `limit` setting, reduced by its usage elsewhere in the group."""
     used = ((room.column.limit[node.index], _counted(each, room, node)) for each, room in others)
     return _limit("limit", column.limit[node.index], used)
 
 
 def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> Limit:
-    """Return a consumer's most restrictive limit in the book of `owner`'s hosts."""
+    """Return a consumer's most restrictive limit on the hosts that `owner` owns."""
     index, found = node.index, overall(column, node, others)
     if owner is None:
         return found
-    # Resources held on a branch's hosts count as shared. Resources held on another leaf's hosts
-    # count as borrowed.
+    # Usage on a parent consumer's hosts counts against `share_limit`, and usage on another leaf
+    # consumer's hosts against `borrow_limit`. Sum only the hosts of the same kind as `owner`'s.
     alike = [
         room
         for each, room in others
@@ -56,18 +63,20 @@ def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> 
 
 
 def _counted(owner: Node | None, room: Room, node: Node) -> int:
-    """Return what one book counts against a consumer's `limit`."""
+    """Return the usage in one `Book` that counts against a consumer's `limit`."""
     if owner is not None and not owner.children and node.index < owner.index < node.end:
-        # Count a leaf's own hosts in full, even while idle. Otherwise its siblings could use up the
-        # branch's limit, and the leaf could not reclaim its hosts.
+        # The hosts belong to a leaf consumer below `node`. Count them in full even while idle.
+        # Otherwise the leaf's siblings could use up `node`'s limit, and the leaf could not reclaim
+        # its hosts.
         return room.column.capacity
     return room.used(node)
 
 
 def _limit(key: str, value: int, used: Iterable[tuple[int, int]]) -> Limit:
-    """Subtract what other books use. Each pair is the limit in such a book and the amount used.
+    """Reduce the limit `value` by the consumer's usage elsewhere in the group.
 
-    Slots can be larger in one book than in another, so amounts count as fractions of the limit.
+    `used` has a (limit, usage) pair for each other `Book`. Slot sizes can differ between books, so
+    each usage is converted as a fraction of its own book's limit.
     """
     if value >= UNLIMITED:
         return Limit(key, value, value)

@@ -1,7 +1,8 @@
-"""Track the CPUs of paused tasks that the books of a plan count twice.
+"""Track the CPUs of paused tasks that a resource plan's accounting counts twice.
 
-A paused task with 4 CPUs still holds them in its book. If short work has borrowed 3 of them, the
-book counts those 3 a second time, and the pools would seem to have 3 CPUs fewer than they do.
+For example, a paused task with 4 CPUs still holds all 4 in its `Book`. If short tasks borrow 3 of
+those CPUs, the book counts the 3 again. Without a correction, the shared pools would appear 3 CPUs
+too small.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from master.allocator.plan.book import Book
 
 
 class Loans:
-    """The CPUs of the tasks that are paused, or that a pass would pause. False if there are none.
+    """The CPUs lent by tasks that are paused or about to be. An empty instance is falsy.
 
-    The rules ask for a book's sum before every placement, so only changed agents are read again.
+    The total for a `Book` is needed before every placement, so totals are cached and only changed
+    agents are read again.
     """
 
     def __init__(self, lent: Mapping[str, int]) -> None:
@@ -34,14 +36,15 @@ class Loans:
         self._stale.add(agent_id)
 
     def touch(self, agent_id: str) -> None:
-        """Note that the holdings on an agent have changed."""
+        """Mark an agent for recounting, because its resource usage has changed."""
         if agent_id in self._lent:
             self._stale.add(agent_id)
 
     def extra_cpus(self, placed: Mapping[str, Book], book: Book, agent_id: str) -> int:
-        """Return the CPUs that a book counts twice, plus the idle lent CPUs of one agent, if any.
+        """Return the CPUs that `book` counts twice, plus paused tasks' idle CPUs on `agent_id`.
 
-        Idle CPUs on other agents must not count: they would open up the CPUs that owners keep free.
+        Idle CPUs on other agents are excluded. Counting them would let a task on this agent take
+        CPUs that must stay free for their owner.
         """
         for each in self._stale:
             if (own := placed.get(each)) is not None:

@@ -202,7 +202,7 @@ class Plan:
         return UNPLANNED
 
     def owned_hosts(self, interval: str) -> dict[str, Hosts]:
-        """Return the hosts of each consumer that owns some in an interval, the deepest first."""
+        """Return the owned hosts in an interval by consumer path, most deeply nested first."""
         found = self.interval(interval)
         given = ((path, self.given(path, self.default_group, found)) for path in self.host_owners)
         return {path: each["owned_hosts"] for path, each in given if each.get("owned_hosts")}
@@ -210,9 +210,10 @@ class Plan:
     def given(
         self, path: str, group: str, interval: Interval | None, *, on_hosts: bool = False
     ) -> dict[str, Any]:
-        """Merge the settings that the file gives a consumer, without defaults or inheritance.
+        """Return a consumer's explicit settings in the plan file, without defaults or inheritance.
 
-        `on_hosts` selects the owned hosts of the group, to which a plain `lend_limit` applies.
+        Set `on_hosts` to get the settings for the group's owned hosts, where a `lend_limit` that
+        names no group also applies.
         """
         consumer = self.consumers.get(path)
         if consumer is None:

@@ -21,7 +21,7 @@ from mesos_py.victims import OFF
 
 
 class OwnHosts:
-    """The room that one leaf has on its hosts, including the room that it may reclaim there.
+    """The free or reclaimable capacity on the hosts that one leaf consumer owns.
 
     The estimate is conservative. A task that is not certain to fit competes for the other agents as
     well.
@@ -38,11 +38,11 @@ class OwnHosts:
         self._unused: set[str] = set()
 
     def fit(self, waits: Sequence[Wait]) -> dict[Wait, int]:
-        """Return how many tasks of each waiting need fit. Needs with no fit are omitted."""
+        """Return how many tasks of each `Wait` fit on the owned hosts, omitting zero counts."""
         found: dict[Wait, int] = {}
         exhausted: set[Hashable] = set()
         too_large: list[Wait] = []
-        # The needs with the fewest agents to choose from go first.
+        # Place the most constrained tasks first: those with the fewest eligible agents.
         for wait in sorted(waits, key=lambda each: self._policy.agents_for(each).bit_count()):
             need = wait.need
             key = self._policy.agents_for(wait), need.resources, need.per_agent, wait.together
@@ -54,15 +54,15 @@ class OwnHosts:
                 too_large.append(wait)
             if count < wait.count:
                 exhausted.add(key)
-        # A gang that also needs other agents may wait a long time, so it gets only the room that
-        # the other needs leave.
+        # Place gangs that do not fit entirely on the owned hosts last. Such a gang may wait a long
+        # time for other agents, so it gets only the leftover capacity.
         for wait in too_large:
             if count := self._take(wait, at_least=1):
                 found[wait] = count
         return found
 
     def _take(self, wait: Wait, *, at_least: int) -> int:
-        """Use up room for the tasks of a wait and return their number, or 0 if too few fit."""
+        """Deduct capacity for `wait`'s tasks. Return their number, or 0 if below `at_least`."""
         counts, left = dict[str, int](), wait.count
         for book, agents in self._books:
             for agent in self._policy.reach.agents(agents & self._policy.agents_for(wait)):
@@ -83,8 +83,8 @@ class OwnHosts:
             return 0
         need, count = wait.need, times_in(self._room(book, agent), wait.size)
         if need.resources.ranges or need.resources.sets:
-            # The leaf's other tasks may hold the ports or devices that the need names, so count
-            # only unused agents.
+            # The task requests specific ports or devices, which the consumer's other tasks may
+            # hold. It is certain to fit only on an agent that the consumer does not use yet.
             return min(count, agent.agent_id in self._unused)
         if need.per_agent:
             held = book.holdings.get(agent.agent_id, {}).get(wait.contender.pair, {})
@@ -93,12 +93,12 @@ class OwnHosts:
         return count
 
     def _is_booked(self, agent: AgentRow, wait: Wait) -> bool:
-        """Return whether maintenance or another role's reservation may keep a task away."""
+        """Return whether maintenance or another role's reservation may block a task on an agent."""
         ends_s = self._now_s + (wait.need.max_task_s or math.inf)
         return bool(windows.in_the_way(agent, wait.contender.role, ends_s, self._now_s))
 
     def _room(self, book: Book, agent: AgentRow) -> Quantities:
-        """Return the resources of an agent that are free or that the leaf could reclaim."""
+        """Return the resources of an agent that are free or that the consumer could reclaim."""
         agent_id = agent.agent_id
         if agent_id in self._rooms:
             return self._rooms[agent_id]

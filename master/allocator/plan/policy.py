@@ -1,4 +1,7 @@
-"""Apply a plan to a pass: its targets are the top of each group's share tree."""
+"""Apply a resource plan to a scheduling pass.
+
+The consumers' targets form the top level of each group's fair-share tree.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +22,11 @@ from master.allocator.scheduler.waits import Wait
 
 
 class PlanPolicy(Retargeting):
-    """The rules of a plan, with one `Pool` for each book.
+    """The scheduling policy of a resource plan, with one `Pool` of agents for each `Book`.
 
     Attributes:
-        is_preview: Whether to ignore delays and the pace, to show all that a plan would reclaim.
+        is_preview: Whether to ignore reclaim delays and rate limits, to show everything that the
+            plan would reclaim.
     """
 
     is_preview = False
@@ -36,7 +40,7 @@ class PlanPolicy(Retargeting):
         self.reclaims_first = rules.order == "reclaim-first"
         self._beyond_deadband: dict[tuple[str, Wait], bool] = {}
         self._pools = {each.book.name: self._divide(each) for each in self.surveys}
-        # By the name of a book with siblings, the shares of its group.
+        # The group-wide fair shares by `Book` name, only for groups that have several books.
         self._groups: dict[str, GroupShares] = {}
         for group in self.state.plan.groups:
             surveys = [each for each in self.surveys if each.book.group is group]
@@ -45,18 +49,19 @@ class PlanPolicy(Retargeting):
         return list(self._pools.values())
 
     def _join(self, surveys: Sequence[Survey]) -> None:
-        """Apply the shares of a whole group to each of its books."""
+        """Apply group-wide fair shares to a group that is split into several `Book` objects."""
         group = GroupShares(self, surveys)
         for survey in surveys:
             pool, self._groups[survey.book.name] = self._pools[survey.book.name], group
             usable = (wait for wait in self.waits if self.agents_for(wait) & pool.agents)
-            # Ownership comes before shares. Protection would keep an owner from pausing tasks,
-            # and from reclaiming its hosts for a gang that also needs other agents.
+            # Skip fair-share protection if an owner is waiting for resources that it owns here. The
+            # protection would keep that owner from pausing tasks, or from reclaiming its hosts for
+            # a gang that also needs other agents.
             if not any(units_within_guarantee(self, wait, [pool]) for wait in usable):
                 group.protect(survey)
 
     def _divide(self, survey: Survey) -> Pool:
-        """Give each leaf its target and its ownership, and divide the target among its members."""
+        """Build a `Pool` that divides each consumer's target among its users and frameworks."""
         book, shares = survey.book, survey.shares
         for wait in self.waits:
             shares.path(*wait.contender.pair)
@@ -66,10 +71,10 @@ class PlanPolicy(Retargeting):
             leaf = book.tree.by_path[node.key.consumer]
             node.guarantee = book.guarantee(leaf)
             if leaf in owners:
-                # The leaf's ownership in this book applies only to tasks that do not fit on its own
-                # hosts.
+                # Some of this consumer's tasks fit on its own hosts, and must not reclaim here. Cap
+                # the guarantee at the demand of the remaining tasks.
                 node.guarantee = {n: min(m, node.want.get(n, 0)) for n, m in node.guarantee.items()}
-            # A leaf gets all that it wants of the resources that the plan does not count.
+            # For resources that the plan does not count, a consumer's share is its whole demand.
             shares.divide(node, node.want | book.target(leaf))
         return Pool(book.name, survey.agents, shares)
 
@@ -92,13 +97,13 @@ class PlanPolicy(Retargeting):
         if node.key.kind == "consumer":
             index = self.books[0].tree.by_path[node.key.consumer].index
             keys = [(book.key(index)[:3], book.owner) for book in self.books]
-            # On owned hosts, a leaf's key counts only while the leaf is below its target there.
-            # Merely holding nothing on those hosts must not improve its position.
+            # Use a consumer's sort key on owned hosts only while it is below its target there.
+            # Otherwise, merely holding nothing on those hosts would move the consumer forward.
             counted = [key for key, owner in keys if not owner or key[0] < IDLE_OWNER]
             return min(counted) if counted else max(key for key, _ in keys)
         if len(self.pools) == 1:
             return (self.pools[0].shares.usage(node),)
-        # Past usage covers the whole cluster, so it is compared with the holdings in all pools.
+        # Past usage covers the whole cluster, so add the current usage from every `Pool` to it.
         held = dict(node.past or {})
         for pool in self.pools:
             if (own := pool.shares.nodes.get(node.key)) is not None:
@@ -112,7 +117,8 @@ class PlanPolicy(Retargeting):
         return {name: milli for name, milli in capacity.items() if name not in self.options.unfair}
 
     def is_assured(self, contender: Contender) -> bool:
-        # The targets already count hungry frameworks as wanting everything.
+        # The current shares already assume the worst case: a plan's targets treat `HUNGRY`
+        # frameworks as having unlimited demand.
         users = (pool.shares.path(*contender.pair)[-2] for pool in self.pools)
         return all(covers(user.share, user.held) for user in users)
 
@@ -120,8 +126,8 @@ class PlanPolicy(Retargeting):
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
         if wait.is_guess and self.is_served_at_home(self._book(pool), wait):
-            # Inferred demand counts in every book, but the consumer must reclaim its own hosts
-            # first.
+            # Do not reclaim here. Inferred demand counts in every `Book`, but the consumer must
+            # reclaim its own hosts first.
             return math.inf
         if self.is_preview:
             return -math.inf
@@ -140,7 +146,8 @@ class PlanPolicy(Retargeting):
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):
             return False
-        # Check the deadband once per pass, so that a reclaim that has begun continues up to the
+        # The deadband suppresses fair-share reclaim for a consumer that is close to its target.
+        # Check it only once per scheduling pass, so that a reclaim that has begun reaches the
         # target.
         key = pool.name, wait
         if key not in self._beyond_deadband:
@@ -169,7 +176,7 @@ class PlanPolicy(Retargeting):
     def terms(self, pool: Pool, role: str) -> Terms:
         leaf = self._book(pool).leaf(role)
         settings = leaf.settings
-        # Leaves with a share ratio of 0 lose tasks first, then those that may borrow.
+        # Preempt first from consumers with a share ratio of 0, then from consumers that may borrow.
         order = bool(leaf.fraction), not (leaf.fraction and leaf.lenders), -settings.rank
         is_prompt = self.is_hurried and settings.rebalance
         return Terms(settings.reclaim_grace, order, settings.min_run, is_prompt)
@@ -215,7 +222,7 @@ class PlanPolicy(Retargeting):
         return ""
 
     def _is_beyond_group_shares(self, wait: Wait) -> bool:
-        """Return whether a task exceeds its user's share of every group that it can use."""
+        """Return whether a task exceeds its user's fair share in every group where it can run."""
         user_level = len(self.pools[0].shares.path(*wait.contender.pair)) - 2
         groups = {self._groups.get(p.name) for p in self.pools if p.agents & self.agents_for(wait)}
         return bool(groups) and all(
@@ -224,7 +231,7 @@ class PlanPolicy(Retargeting):
 
 
 def _level(pool: Pool, wait: Wait, rival: Node) -> int:
-    """Return the index of the node on a need's share-tree path that is a sibling of `rival`."""
+    """Return the depth at which `wait`'s share-tree path has `rival` as a sibling."""
     if rival.key.kind == "consumer":
         return 0
     path = pool.shares.path(*wait.contender.pair)

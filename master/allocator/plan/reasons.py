@@ -34,13 +34,13 @@ def framework_text(contender: Contender) -> str:
 
 
 def place(book: Book) -> str:
-    """Describe which agents a book covers, naming the owner in a form that can be redacted."""
+    """Describe the agents that `book` covers, naming their owner in a form that can be redacted."""
     group = f"in group {book.group.name!r}"
     return f"on the hosts of {_owner(book)} {group}" if book.owner else group
 
 
 def prefers(book: Book, other: Book, leaf: Node) -> str:
-    """Explain why a leaf gets no offer in a book while another book has room."""
+    """Explain that a consumer gets no offer from `book`, because it prefers `other`'s agents."""
     if other.tier(leaf) == book.tier(leaf):
         return f"prefers group {other.group.name!r}, which has room"
     if other.is_home(leaf):
@@ -84,7 +84,10 @@ def position(book: Book, leaf: Node) -> str:
 
 
 def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
-    """Name the hard rule that keeps a leaf from taking `wanted` or, if that is empty, anything."""
+    """Name the limit or ownership rule that keeps a leaf consumer from taking `wanted`.
+
+    If `wanted` is empty, explain why the consumer can take nothing at all.
+    """
     available = book.available(leaf)
     wanted = wanted or {name: 1 for name in available if name != "gpus"}
     short = [name for name, milli in available.items() if milli < wanted.get(name, 0)]
@@ -154,9 +157,9 @@ def _limit_reached(
 
 
 def _why_not_lent(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
-    """Explain why a leaf cannot borrow more of another leaf's hosts.
+    """Explain why a leaf consumer cannot borrow more of another leaf consumer's hosts.
 
-    Returns "" if the book's hosts are not owned by a leaf.
+    Returns "" if no leaf consumer owns the hosts of `book`.
     """
     if book.tree.owner is None or book.tree.owner.children:
         return ""

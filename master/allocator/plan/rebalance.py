@@ -1,8 +1,9 @@
-"""Reclaim what a new plan or interval no longer allows a consumer with `rebalance` to hold.
+"""Reclaim resources that a consumer may no longer hold after the plan or its interval changes.
 
-A pass reclaims what other consumers want. This module handles the surplus that nobody claims: above
-a lowered limit, or on units that their owner no longer lends. Tasks within an advance reservation
-are left alone.
+This applies only to consumers with the `rebalance` setting. A scheduling pass reclaims only
+resources that another consumer wants. This module reclaims the remaining excess: usage above a
+lowered limit, and borrowed resources that their owner no longer lends. Tasks within an advance
+reservation are exempt.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from master.allocator.scheduler.units import Unit, Units
 
 
 def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
-    """Yield notices for the cheapest units that each leaf with `rebalance` must give up."""
-    # The books of a group share their limits, so each book must see the tasks already reclaimed in
-    # the other books.
+    """Yield preemption notices for the excess tasks of `rebalance` consumers, cheapest first."""
+    # Deduct each victim from a copy of the state. A limit spans all `Book` objects of a group, so a
+    # victim in one book also reduces the excess in the others.
     remaining, taken = state.copy(), set[Unit]()
     for book in remaining.books.values():
         for agent in (each for each in remaining.agents_in(book) if each.windows):
@@ -37,7 +38,7 @@ def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
 
 
 def _excesses(state: PlanState) -> Iterator[tuple[Book, Node, Quantities]]:
-    """Yield what each leaf must give up: first on the hosts of others, and last on its own."""
+    """Yield each leaf consumer's excess usage, on borrowed hosts first and its own hosts last."""
     for sign in (1, 0, -1) if state.plan.host_owners else (0,):
         for book in (each for each in state.books.values() if each.sizes):
             for leaf, excess in _forbidden(book).items():
@@ -46,7 +47,7 @@ def _excesses(state: PlanState) -> Iterator[tuple[Book, Node, Quantities]]:
 
 
 def _discount(state: PlanState, unit: Unit, taken: set[Unit]) -> None:
-    """Remove a unit from the books and add it to `taken`, unless it is there already."""
+    """Deduct a task or gang from the usage in `state` once, and record it in `taken`."""
     for task in () if unit in taken else unit.tasks:
         if (book := state.book_of(task.agent_id)) is not None:
             book.charge(task.agent_id, (task.framework_id, task.role), task.resources.scalars, -1)
@@ -54,7 +55,7 @@ def _discount(state: PlanState, unit: Unit, taken: set[Unit]) -> None:
 
 
 def _covering(units: Iterable[Unit], excess: Quantities) -> Iterator[Unit]:
-    """Yield the first units that together hold the excess."""
+    """Yield tasks and gangs from `units`, in order, until their resources cover `excess`."""
     for unit in units:
         if any(excess.keys() & task.resources.scalars.keys() for task in unit.tasks):
             yield unit
@@ -63,10 +64,11 @@ def _covering(units: Iterable[Unit], excess: Quantities) -> Iterator[Unit]:
 
 
 def _forbidden(book: Book) -> dict[Node, dict[str, int]]:
-    """Return what each leaf with `rebalance` holds above its target and against the hard rules.
+    """Return each `rebalance` consumer's usage that exceeds its target and that the plan forbids.
 
-    Leaves can break a branch's limit or a lender's limit together. So all of them are first cut
-    to their targets, and then get their surplus back in order of rank while the rules allow it.
+    Several consumers can jointly exceed a parent's or a lender's limit, so they cannot be checked
+    one by one. All are first reduced to their targets. Each then gets its surplus back, in rank
+    order, as far as the limits allow.
     """
     leaves = [leaf for leaf in book.tree.leaves if leaf.settings.rebalance]
     leaves.sort(key=lambda leaf: leaf.settings.rank)
@@ -86,7 +88,7 @@ def _forbidden(book: Book) -> dict[Node, dict[str, int]]:
 
 
 def _cheapest_first(book: Book, leaf: Node, units: Units, now_s: float) -> list[Unit]:
-    """Return a leaf's units in a group, those that lose the least work first."""
+    """Return a consumer's tasks and gangs in `book`, those that are cheapest to preempt first."""
 
     def cost(unit: Unit) -> tuple[bool, bool, float]:
         size = sum(dominant(task.resources.scalars, book.total) for task in unit.tasks)

@@ -19,12 +19,15 @@ from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.reasons import describe, subject
 from master.allocator.scheduler.waits import Wait
 
-# The most needs that are described for one consumer.
+# The maximum number of waiting requests that the report explains for one consumer.
 _MAX_NEEDS: Final = 3
 
 
 class Report:
-    """A snapshot of a plan's accounts, with a lazily run pass that explains why needs wait."""
+    """A snapshot of a resource plan's state that explains why tasks wait.
+
+    The explanations come from a dry run of the scheduling pass, which runs on first use.
+    """
 
     def __init__(
         self, state: PlanState, run_pass: Callable[[], Pass], waits: Iterable[Wait], now_s: float
@@ -37,14 +40,14 @@ class Report:
             self._waits.setdefault(wait.contender, []).append(wait)
 
     def why_waiting(self, book: Book, leaf: Node) -> str:
-        """Return why a leaf does not get more in a group, or "" if it wants no more."""
+        """Return why a consumer gets no more resources in a group, or "" if it wants no more."""
         causes = dict.fromkeys(islice(self._causes(book, leaf), _MAX_NEEDS))
         return "; ".join([*self._position(book, leaf), *causes])
 
     def of_role(self, role: str, contender: Contender | None = None) -> list[str]:
-        """Describe a role's consumer in each group that has agents, and on owned hosts it may use.
+        """Describe the state of a role's consumer in each non-empty `Book` that concerns it.
 
-        The needs of a given framework are left to `explain_needs`.
+        If `contender` is given, its waiting tasks are omitted, because `explain_needs` covers them.
         """
         found = []
         for book in self.state.books.values():
@@ -63,7 +66,7 @@ class Report:
         return found
 
     def _position(self, book: Book, leaf: Node) -> Iterator[str]:
-        """Compare a leaf's holdings, target and demand."""
+        """Yield phrases that compare a consumer's usage with its target and its demand."""
         pairs = zip(book.targets, book.rooms, strict=True)
         wants_more = any(target.want[leaf.index] > room.held[leaf.index] for target, room in pairs)
         if book.key(leaf.index)[0] < IDLE_OWNER:
@@ -102,7 +105,7 @@ class Report:
 
 
 def _is_fragmented(book: Book, done: Pass, wait: Wait) -> bool:
-    """Return whether a task has no place, although its agents together have enough free."""
+    """Return whether enough resources are free for a task in total, but not on any one agent."""
     verdict, policy = done.verdicts.get(wait), done.model.policy
     if (
         verdict is None

@@ -16,11 +16,11 @@ from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
 
 
 class LenderSets:
-    """The distinct sets of lenders that the leaves of a tree may borrow from. Set 0 is empty.
+    """The distinct sets of lenders from which leaf consumers may borrow. Set 0 is empty.
 
     Attributes:
-        covering: By node index, the sets that include the leaf's set.
-        containing: By node index, the sets that the leaf is a lender in.
+        covering: By leaf index, the sets that include all of that leaf's lenders.
+        containing: By leaf index, the sets in which that leaf is itself a lender.
     """
 
     def __init__(self, tree: Tree) -> None:
@@ -82,7 +82,8 @@ class Room:
         self.held[index] += delta
         idle = borrowed = 0
         if (before < 0 or after < 0) and (lend := column.lend[index]):
-            # Most lenders lend all that is idle, which needs no clamping.
+            # Fast path: most lenders lend all of their idle resources, so the change does not have
+            # to be clamped to the lend limit.
             is_all_lent = -lend <= before <= 0 and -lend <= after <= 0
             idle = -delta if is_all_lent else min(max(-after, 0), lend) - min(max(-before, 0), lend)
             for number in self._sets.containing[index]:
@@ -107,32 +108,35 @@ class Room:
             self._pooled[branch.index] += pooled
 
     def with_more(self, amount: int) -> Room:
-        """Return a read-only copy in which the pools and lenders have `amount` more available."""
+        """Return a read-only copy in which the shared pools and lenders have `amount` more free."""
         made = copy.copy(self)
         made.slack = [each + amount for each in self.slack]
         made._loan_slack = [each + amount for each in self._loan_slack]
         return made
 
     def used(self, node: Node) -> int:
-        """Return what counts against the limit of a leaf, or of a branch that has a limit."""
+        """Return the usage that counts against a consumer's limit.
+
+        `node` must be a leaf, or a parent consumer that has a limit.
+        """
         return self._used[node.index] if node.children else self.held[node.index]
 
     def is_drained(self) -> bool:
-        """Return whether the pools and the lenders have nothing left."""
+        """Return whether nothing is left in the shared pools or available from lenders."""
         return max(self.slack) <= 0
 
     def idle_owners(self) -> set[int]:
-        """Return the indexes of the leaves that hold less than they own."""
+        """Return the indexes of the leaf consumers that hold less than they own."""
         return {index for index in self._owners if self.held[index] < self.column.owned[index]}
 
     def allows(self, leaf: Node, amount: int) -> bool:
-        """Return whether a leaf may take an amount, with a fast path for plans without limits."""
+        """Return whether a consumer may take `amount`. Plans without limits take a fast path."""
         return (self._is_unlimited and amount <= min(self.slack)) or amount <= self.available(leaf)
 
     def available(self, leaf: Node, limits: Mapping[int, int] | None = None) -> int:
-        """Return how much more a leaf may hold.
+        """Return how much more of this resource a leaf consumer may hold.
 
-        `limits` replaces the limits of the leaf and of its capped ancestors, by node index.
+        `limits`, by node index, overrides the limits of the consumer and of its limited ancestors.
         """
         index, column, slack = leaf.index, self.column, self.slack
         limit = limits or column.limit

@@ -1,9 +1,12 @@
 """Convert between a group's slots and its resources.
 
 If all agents have the same proportions, a slot has one size and the conversion is exact. In a mixed
-group, a slot may have 1 GB on one agent, and 16 GB and a GPU on another. Targets then use the mean.
-The hard rules must not refuse a task that fits into its consumer's slots on some agent, so they
-keep the smallest slots idle for an owner, and allow the largest slots under a limit.
+group, a slot may have 1 GB on one agent, and 16 GB and a GPU on another. Targets then use the mean
+slot size.
+
+Limits and ownership must not refuse a task that fits into its consumer's slots on some agent.
+Limits are therefore converted with the largest slot size, and the capacity kept idle for an owner
+with the smallest.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ class Slots:
         return round(milli * size.denominator / size.numerator, 3) if size else 0.0
 
     def for_targets(self, name: str, slots: Column, capacity: int) -> Column:
-        """Convert a column of slots to the amounts from which targets are computed."""
+        """Convert ownership and limits from slots to amounts of a resource, to compute targets."""
         mean, size = self.mean[name], self.size[name]
         return Column(
             name,
@@ -65,12 +68,15 @@ class Slots:
         )
 
     def for_hard_rules(self, column: Column, slots: Column) -> Column:
-        """Relax a result of `for_targets` to allow for the group's different slot sizes."""
+        """Return the ownership and limits to enforce, loosened to allow for mixed slot sizes.
+
+        `column` must be a result of `for_targets`.
+        """
         least, most = self._least[column.name], self._most[column.name]
         if least == most:
             return column
-        # If an owned or borrowed slot is larger than the smallest slot, the difference comes from
-        # the pools, so raise the share limit by that much.
+        # Owned and borrowed slots are counted at the smallest slot size. A larger slot takes the
+        # difference from the shared pools, so raise the share limit by that much.
         outside = [owned + borrow for owned, borrow in zip(slots.owned, slots.borrow, strict=True)]
         pooled = zip(convert(slots.share_limit, most), convert(outside, most - least), strict=True)
         return Column(

@@ -1,4 +1,4 @@
-"""Order the frameworks within a leaf by DRF, and report the order between leaves."""
+"""Order the frameworks of each leaf consumer by DRF, and report the order of the consumers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesos_py.resources import Resources
 
 
 class LeafSorter:
-    """A sorter that builds a `DrfSorter` only when a leaf with several frameworks needs one."""
+    """A sorter that builds a `DrfSorter` lazily, for consumers that have several frameworks."""
 
     def __init__(self, state: PlanState, make_sorter: Callable[[], DrfSorter]) -> None:
         self._state = state

@@ -18,29 +18,31 @@ from master.allocator.roles import Contender
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import AgentRow, ClusterView
 
-# Outside of passes, plans with more than SMALL_PLAN_NODES nodes recompute their targets at most
-# once per REFRESH_S_PER_NODE times their size. Hard rules are always enforced exactly.
+# Computing targets is slow for a plan with more than SMALL_PLAN_NODES nodes. Between scheduling
+# passes, such a plan waits REFRESH_S_PER_NODE per node before recomputing them. Limits and
+# ownership are always enforced exactly.
 SMALL_PLAN_NODES: Final = 100
 REFRESH_S_PER_NODE: Final = 0.001
-# If only holdings have changed, the recomputation waits this many times longer. Stale targets then
-# only affect the order in which free resources are offered.
+# If usage has changed but demand and capacity have not, wait this many times longer to recompute
+# the targets. Stale targets then affect only the order in which free resources are offered.
 DRIFT_FACTOR: Final = 30
 
 
 class PlanState:
-    """A plan, its current interval, and the accounts of the cluster under it.
+    """A resource plan, its current time interval, and the cluster's usage under the plan.
 
     Attributes:
-        books: By name, a book for each group and for each consumer that may own hosts in it.
-        placed: By agent, its book.
+        books: By name, a `Book` for each group and for each consumer that may own hosts in a group.
+        placed: The `Book` of each agent, by agent ID.
         members: By leaf index, the frameworks that accept offers or watch the cell state.
-        touched: The agents to read again. The value is false if they only have tentative charges.
-        confined: By book and leaf index, the number of agents that some of its work is tied to.
+        touched: The agents to read again. The value is false if only tentative charges changed.
+        confined: By book name and leaf index, the number of agents to which placement constraints
+            restrict some of the consumer's tasks.
         quiet_until_s: The end of the `switch_delay` after the last interval switch.
-        is_rebalancing: Whether leaves with `rebalance` lose their surplus without delay.
-        rebalanced: The waits for which rebalancing has given notices that are still running.
-        paused: Why nothing may be reclaimed at present, or "".
-        expiry_s: When the demand of a framework next expires, or a reservation begins or ends.
+        is_rebalancing: Whether consumers with `rebalance` lose their surplus without delay.
+        rebalanced: Each `Wait` for which rebalancing has started preemptions that are unfinished.
+        paused: The reason why reclaim is suspended, or "".
+        expiry_s: When a framework's inferred demand next expires, or a reservation begins or ends.
     """
 
     def __init__(
@@ -63,7 +65,7 @@ class PlanState:
         self.paused = ""
         self.expiry_s = math.inf
         self._agents = agents
-        # Each agent's row at the time when the agent was assigned to its book.
+        # Each agent's `AgentRow` as of the time when the agent was assigned to a `Book`.
         self._rows: dict[str, AgentRow] = {}
         size = len(self.default_book.tree.nodes) * len(owners)
         self.refresh_s = 0.0
@@ -108,15 +110,15 @@ class PlanState:
         return self.books[self.plan.default_group]
 
     def book_of(self, agent_id: str) -> Book | None:
-        """Return the book of an agent, or None if the agent has not been read yet."""
+        """Return the `Book` that tracks an agent, or None if `sync` has not seen the agent yet."""
         return self.placed.get(agent_id)
 
     def agents_in(self, book: Book) -> Iterator[AgentRow]:
-        """Iterate over the agents of a book."""
+        """Iterate over the agents that `book` tracks."""
         return (self._rows[agent_id] for agent_id in book.sizes)
 
     def leaves(self) -> Iterator[Node]:
-        """Iterate over the leaves of all groups."""
+        """Iterate over the leaf consumers of all resource groups."""
         return (leaf for book in self.books.values() for leaf in book.tree.leaves)
 
     def members_of(self, leaf: Node) -> Iterable[Contender]:
@@ -172,7 +174,8 @@ class PlanState:
         for book in self.books.values() if resized else ():
             if book.is_resized and not any(any(target.total) for target in book.targets):
                 self.refreshed_s = -math.inf  # The first targets are never delayed.
-            # Percentages follow the size of the whole group.
+            # Percentages in the plan refer to the whole group, so resizing one `Book` also requires
+            # rebuilding the group's other books.
             if book.is_resized or (book.group.name in resized and (book.sizes or not book.owner)):
                 book.rebuild()
 

@@ -1,4 +1,4 @@
-"""Collect the demand in each group, and compute the targets of its leaves from it."""
+"""Collect the demand in each resource group, and compute each leaf consumer's target from it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _NO_WEIGHT = 1e-6
 
 
 def agents_of(book: Book, reach: Reach) -> Mask:
-    """Return the agents that add capacity to a book."""
+    """Return the bitmask of the agents that contribute capacity to `book`."""
     if book.hosts == reach.everywhere.bit_length():
         return reach.everywhere
     key, sizes = (book.tree.plan, book.tree.interval, book.name), book.sizes
@@ -39,12 +39,12 @@ def agents_of(book: Book, reach: Reach) -> Mask:
 
 
 class Retargeting(Policy):
-    """The part of a plan's policy that is shared by passes and offers.
+    """A policy that recomputes the consumers' targets when it is created.
 
-    Creating an instance recomputes the targets.
+    Both scheduling passes and ordinary offers depend on these targets.
 
     Attributes:
-        at_home: By wait, the number of its tasks that fit on the hosts of its consumer.
+        at_home: For each `Wait`, the number of tasks that fit on hosts that their consumer owns.
     """
 
     def __init__(
@@ -79,14 +79,15 @@ class Retargeting(Policy):
                 counts[group] += times_in({**self.reach.capacity(agents), **allowed}, wait.size)
                 if agents & reserved:
                     counts[group] += times_in(self.reach.capacity(agents & reserved), wait.size)
-                # One limit covers all books of a group, and also applies to advance reservations.
+                # The sum above can exceed the consumer's limit. That limit covers the whole group,
+                # including owned hosts and advance reservations, so apply it to the total.
                 is_shared = book.siblings or reserved
                 most = book.tasks_within_limit(leaf, wait.size) if is_shared else counts[group]
                 limits[group] = max(limits[group], most)
         return (counts & limits).total() >= wait.together or self.reach.has_reserved
 
     def _agents_reserved_for(self, role: str) -> Mask:
-        """Return the agents on which an advance reservation of a role is due."""
+        """Return the agents on which a role has an active or imminent advance reservation."""
         if role not in self._reserved_agents:
             notice_s = self.options.revocation_grace_s
             self._reserved_agents[role] = self.reach.mask_of(
@@ -118,7 +119,7 @@ class Retargeting(Policy):
         return found
 
     def is_served_at_home(self, book: Book, wait: Wait) -> bool:
-        """Return whether some of a need's tasks fit on their consumer's hosts in another book."""
+        """Return whether some tasks of `wait` fit on their consumer's own hosts, outside `book`."""
         return wait in self.at_home and book.owner != book.leaf(wait.contender.role).path
 
     def declared_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
@@ -126,7 +127,7 @@ class Retargeting(Policy):
         return self._waiting_wants(agents, holdings)
 
     def _wants_in(self, survey: Survey) -> list[Want]:
-        """Return the waiting work in a book, without the tasks that fit on their own hosts."""
+        """Return the waiting work in a `Book`, except tasks that fit on owned hosts elsewhere."""
         waits = self.waits
         if self.at_home:
             self.waits = [
@@ -142,12 +143,12 @@ class Retargeting(Policy):
 
 
 class Survey:
-    """What the frameworks hold and want in one book.
+    """The usage and demand of each framework on the agents of one `Book`.
 
     Attributes:
-        holdings: What each framework holds, without its offers.
-        wants: What the frameworks want beyond that.
-        inferred: The part of `wants` that comes from frameworks without needs.
+        holdings: The resources that each framework holds, excluding offers.
+        wants: The resources that the frameworks want in addition to `holdings`.
+        inferred: The part of `wants` that is inferred for frameworks that declare no `Need`.
         ownerless: Unused reservations, and the tasks of frameworks that have left their role.
     """
 
@@ -159,7 +160,8 @@ class Survey:
         self.inferred: dict[Contender, Quantities] = {}
         self.ownerless: dict[Pair, Quantities] = {}
         self._policy = policy
-        # The leaves that want everything, and the sizes of the tasks that each role waits for.
+        # `_unbounded` has the leaf consumers with unlimited demand. `_sizes` has the role and size
+        # of the waiting tasks.
         self._unbounded: set[int] = set()
         self._sizes: list[tuple[str, Quantities]] = []
         for pair, held in self._held_without_offers().items():
@@ -185,9 +187,9 @@ class Survey:
         return found
 
     def _add_inferred_demand(self) -> None:
-        """Let each hungry or committing framework want all that its agents could hold."""
+        """Assume that each `HUNGRY` or `COMMITTING` framework wants all the agents it can use."""
         book, state, reach = self.book, self._policy.state, self._policy.reach
-        # Most frameworks are alike, so their agents and their total demand are computed once.
+        # Cache the eligible agents and the demand, which are the same for most frameworks.
         known: dict[object, tuple[Mask, Quantities]] = {}
         for contender in state.all_members():
             kind = state.demand.state(contender, book.group.name, self._policy.now_s)
@@ -224,7 +226,7 @@ class Survey:
 
     @cached_property
     def shares(self) -> ShareTree:
-        """The holdings and the demand as a share tree, whose top nodes are the leaves."""
+        """The usage and demand as a `ShareTree` whose top level is the plan's leaf consumers."""
         policy, book = self._policy, self.book
         capacity = policy.reach.capacity(self.agents)
         tree = ShareTree(policy.roster, capacity, policy.options.unfair, self._consumer_node)
@@ -238,7 +240,7 @@ class Survey:
 
     @cached_property
     def held_by_leaf(self) -> Mapping[int, Quantities]:
-        """What each leaf holds without its offers, by node index."""
+        """The resources that each leaf consumer holds, excluding offers, by node index."""
         found: dict[int, dict[str, int]] = {}
         parts = [(role, held) for (_, role), held in self.ownerless.items()]
         parts += ((contender.role, held) for contender, held in self.holdings.items())
@@ -251,7 +253,7 @@ class Survey:
         return Node(Key("consumer", leaf.path), leaf.fraction or _NO_WEIGHT)
 
     def retarget(self) -> None:
-        """Compute the targets of the group's leaves."""
+        """Compute the target allocation of each leaf consumer from the surveyed demand."""
         book, sizes = self.book, [size for _, size in self._sizes]
         grains = [
             math.gcd(book.slot.get(name, 0), *{size.get(name, 0) for size in sizes}) or 1
@@ -266,7 +268,7 @@ class Survey:
         book.retarget(self._demand(), self._unbounded, tuple(grains), first, floors)
 
     def _demand(self) -> Mapping[int, Quantities]:
-        """Return the demand of each leaf.
+        """Return the demand of each leaf consumer, by node index.
 
         The share tree is built only if some work is confined to a subset of the agents, or a role
         has a limit.
@@ -284,7 +286,7 @@ class Survey:
         return found
 
     def _unplanned_task(self) -> Vector:
-        """Return the smallest task that the unplanned roles run or wait for, or else one slot."""
+        """Return the smallest task size of the roles that the plan does not list, or one slot."""
         book, unplanned = self.book, self.book.tree.by_path[UNPLANNED]
         sizes = [size for role, size in self._sizes if book.leaf(role) is unplanned]
         for contender in self.holdings:

@@ -79,9 +79,9 @@ class Calculator:
     def above_floors(
         self, wants: Sequence[Sequence[int]], floors: Table, grain: int, first: Sequence[int]
     ) -> list[Target]:
-        """Compute the targets, but set aside the floor of each leaf that would get less.
+        """Compute the targets, giving each leaf consumer at least its minimum in `floors`.
 
-        The whole floor is set aside, even if the leaf's demand is lower.
+        The whole minimum is set aside, even if the consumer's demand is lower.
         """
         targets = self.compute(wants, grain, first)
         raised = [
@@ -94,8 +94,8 @@ class Calculator:
         for column, want, each in zip(self._columns, others, raised, strict=True):
             left = column.capacity
             for index, floor in each.items():
-                # The leaf's owned units count towards its floor first, so that they are neither
-                # lent nor set aside twice.
+                # Meet the minimum from the consumer's owned resources first. Otherwise those
+                # resources would be lent out, or set aside in addition to the minimum.
                 want[index] = min(floor, column.owned[index])
                 left -= floor - want[index]
             columns.append(replace(column, capacity=max(0, left)))
@@ -109,9 +109,10 @@ class Calculator:
         return targets
 
     def _unplanned_floor(self, wants: Sequence[Sequence[int]], first: Sequence[int]) -> list[int]:
-        """Return one task for the unplanned roles, if it is within an equal share of the group.
+        """Return the minimum target, one task, for the roles that the plan does not list.
 
-        The share ratio alone would give the unplanned roles nothing in a small group.
+        In a small group, the share ratio alone would give those roles nothing. There is no minimum
+        if the task is larger than an equal share of the group.
         """
         if not any(want[self._unplanned] for want in wants):
             return []
@@ -128,7 +129,7 @@ class Calculator:
         rounding: Rounding,
         lacking: Sequence[int],
     ) -> Table:
-        """Divide a supply, first bringing the unplanned roles up to their floor of one task."""
+        """Divide `supply`, ensuring that roles outside the plan get their minimum of one task."""
         index = self._unplanned
         if not lacking or not any(index in each for each in needs):
             return divider.fill(node, supply, needs, rounding)
@@ -149,7 +150,8 @@ class Calculator:
     def _fit(self, wants: Sequence[Sequence[int]]) -> Sequence[Sequence[int]]:
         """Scale down each demand that exceeds the capacity or its limit, keeping its proportions.
 
-        A limit on GPUs scales nothing, because the consumer may have tasks that use none.
+        A GPU limit does not scale the other resources, because some of the consumer's tasks may use
+        no GPUs.
         """
         if len(wants) == 1:
             return wants

@@ -56,7 +56,7 @@ class Node:
         return (1 << self.end) - (1 << self.index)
 
     def contains(self, node: Node) -> bool:
-        """Return whether a node is in the subtree."""
+        """Return whether `node` is this node or one of its descendants."""
         return self.index <= node.index < self.end
 
 
@@ -115,16 +115,19 @@ class Tree:
     def columns(
         self, capacity: Sequence[int], hosts: int, whole: Sequence[int] | None = None
     ) -> list[Column]:
-        """Resolve the quantities for a group with this capacity and number of agents.
+        """Convert the plan's ownership and limits to absolute amounts, one `Column` per dimension.
 
-        If the tree covers only a part of the group, `capacity` is that of the part. Percentages and
-        host counts refer to the `whole` group, which has `hosts` agents.
+        Args:
+            capacity: The capacity of the agents that this tree covers.
+            hosts: The number of agents in the whole group.
+            whole: The capacity of the whole group, if this tree covers only a part. Percentages and
+                host counts in the plan refer to the whole group.
         """
         sizes = zip(self.plan.dimensions, capacity, whole or capacity, strict=True)
         return [self._column(*each, hosts) for each in sizes]
 
     def owning_all(self, capacity: int) -> list[int]:
-        """Return each node's ownership of the hosts: `capacity` for the owner's path, else 0."""
+        """Return each node's ownership: `capacity` for the host owner and its ancestors, else 0."""
         return [capacity if node.settings.owned else 0 for node in self.nodes]
 
     def priority_of(self, node: Node) -> int:

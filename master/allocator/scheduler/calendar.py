@@ -1,4 +1,4 @@
-"""Bookings, which set resources on an agent aside for one waiting need.
+"""Track bookings, which set aside resources on an agent for a framework's waiting tasks.
 
 Offers, transactions and backfilling all go through `Calendar.available`.
 """
@@ -27,26 +27,28 @@ class State(Enum):
     FREEING = auto()
     # Waiting for running tasks to finish without being preempted.
     FUTURE = auto()
-    # Left to ordinary offers, which may first go to a framework that has no waiting need.
+    # The resources go through ordinary offers, so a framework that has declared no waiting tasks
+    # may get them first.
     OPEN = auto()
 
 
 @dataclass(slots=True, eq=False)
 class Booking:
-    """Room for some units of a need on one agent.
+    """Resources set aside on one agent for some of a framework's waiting tasks.
 
     Attributes:
-        kept: What is withheld from the agent's free resources. Ending tasks supply the rest.
-        charged: What counts against limits and guarantees as if the framework held it.
-        start_s: When a future booking starts. Tasks that end by then may use the kept resources.
+        kept: The free resources that are withheld. Tasks that exit will supply the remainder.
+        charged: The amount that counts against limits and guarantees as if the framework held it.
+        start_s: When a future booking starts. Tasks that end by then may use `kept`.
         is_certain: Whether time limits guarantee `start_s`, which is otherwise an estimate.
-        slack: What the agent will have left over at `start_s`.
+        slack: The resources that the agent will have left over at `start_s`.
         is_firm: Whether tasks were preempted or resources were collected for the booking.
-        is_backfill: Whether the tasks use a future booking's resources and must end in time.
-            The same holds for the resources of a window, and for borrowed CPUs.
+        is_backfill: Whether the tasks must end in time, because their resources are needed later
+            for a future booking, an advance reservation, maintenance or a paused task.
         is_borrowing: Whether the tasks use the CPUs of paused tasks.
-        is_offerable: Whether the booking is ready, and no other framework has offers in its way.
-        closed_to: For an open booking, the frameworks whose needs the pass has put in order.
+        is_offerable: Whether the booking is ready, and none of it is offered to another framework.
+        closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
+            has already considered their waiting tasks.
     """
 
     wait: Wait
@@ -69,15 +71,15 @@ class Booking:
         return self.wait.contender
 
     def is_for(self, contender: Contender, need_name: str = "") -> bool:
-        """Return whether the booking belongs to the framework and, if given, the named need."""
+        """Return whether the booking is for the framework and, if given, for the named `Need`."""
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
 
     def is_left_to(self, contender: Contender) -> bool:
-        """Return whether the booking is open, and the contender took no part in the pass."""
+        """Return whether the booking is `OPEN` and the framework may take its resources."""
         return self.state is State.OPEN and contender not in self.closed_to
 
 
-# Whether a request may use the resources of a booking.
+# A predicate that tests whether the current offer or transaction may use a booking's resources.
 IsOpen: TypeAlias = Callable[[Booking], bool]
 
 
@@ -99,16 +101,16 @@ class Calendar:
         return self._by_agent.get(agent_id, ())
 
     def copy(self) -> Calendar:
-        """Return a copy that one cycle or transaction can use up."""
+        """Return a copy from which one allocation cycle or transaction can deduct its grants."""
         return Calendar(replace(b, kept=dict(b.kept), charged=dict(b.charged)) for b in self)
 
     def available(
         self, agent_id: str, free: Resources, is_open: IsOpen, held: Quantities | None = None
     ) -> Resources:
-        """Return the part of `free` that a request may take, or EMPTY if no scalar remains.
+        """Return the part of `free` that an offer or transaction may take, or EMPTY.
 
-        `held` is the amount that `Holds` withholds from the request. A pass has already applied the
-        holds to the request's ready bookings, so `held` is deducted only from the other resources.
+        `held` is the amount that `Holds` withholds. It is not deducted from the requester's own
+        ready bookings, because the scheduling pass already allowed for `Holds` when it made them.
         """
         left, withheld, unplaced = free.scalars, dict[str, int](), dict[str, int]()
         for booking in self.on(agent_id):
@@ -125,7 +127,7 @@ class Calendar:
         return rest if rest is free or rest.scalars else EMPTY
 
     def use(self, agent_id: str, taken: Quantities, is_open: IsOpen) -> None:
-        """Deduct `taken` from the bookings on an agent that the request may use."""
+        """Deduct `taken` from those bookings on an agent for which `is_open` is true."""
         for booking in filter(is_open, self.on(agent_id)):
             booking.kept, taken = subtract(booking.kept, taken), subtract(taken, booking.kept)
 

@@ -1,8 +1,8 @@
-"""Fill a share tree with what each framework holds and wants.
+"""Fill a `ShareTree` with each framework's usage and demand.
 
-Demand counts only where it can run. Work that is confined to some of the agents first shares those
-agents with the other work confined to them, and then wants no more than it got there. This
-approximates constrained max-min fairness (Ghodsi et al., EuroSys 2013).
+Demand counts only on agents where the tasks can run. If tasks are constrained to a subset of the
+agents, that subset is first divided fairly among such tasks. Their demand is then capped at the
+result. This approximates constrained max-min fairness (Ghodsi et al., EuroSys 2013).
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import ShareTree
 from master.allocator.scheduler.waits import Wait
 
-# Only this many sets of agents are divided separately, the smallest first.
+# The maximum number of agent subsets, defined by placement constraints, that get their own
+# fair-share calculation. The smallest subsets are chosen.
 _MAX_AREAS: Final = 32
 
 
@@ -38,9 +39,9 @@ def waiting_wants(
     agents: Mask,
     allowed: Callable[[Contender], dict[str, int]],
 ) -> list[Want]:
-    """Return the waiting work that can run on some of `agents`, up to their capacity.
+    """Return the demand of the waiting tasks that can run on `agents`, capped at their capacity.
 
-    `allowed` returns how much more of the limited resources a framework could ever get.
+    `allowed` returns the most that a framework could still get of each resource that has a limit.
     """
     found: dict[tuple[Contender, Mask], dict[str, int]] = {}
     for wait in waits:
@@ -70,10 +71,10 @@ def fill(
     reach: Reach,
     agents: Mask,
 ) -> dict[Contender, int]:
-    """Add holdings and waiting work to the tree of `agents`.
+    """Add the frameworks' usage and waiting tasks to the share tree for `agents`.
 
-    Returns the frameworks whose demand was reduced, with the number of agents to which their work
-    is confined.
+    Returns the frameworks whose demand was reduced because of placement constraints. Each framework
+    maps to the number of agents that its constrained tasks can use.
     """
     areas = sorted({want.agents for want in waiting} - {agents}, key=lambda m: (m.bit_count(), m))
     wants, confined = list(waiting), dict[Contender, int]()
@@ -90,7 +91,7 @@ def fill(
 
 
 def _held(contender: Contender, held: Quantities, reach: Reach, agents: Mask) -> Iterator[Want]:
-    """Split a framework's holdings by the agents on which they could run instead."""
+    """Split a framework's usage by the set of agents on which each task is allowed to run."""
     counts = unmet(contender.needs, held, contender.launched)
     for need, waiting in zip(contender.needs, counts, strict=True):
         if waiting < need.count and (mask := reach.of_need(contender, need) & agents):
@@ -103,7 +104,7 @@ def _held(contender: Contender, held: Quantities, reach: Reach, agents: Mask) ->
 def _share_area(
     tree: ShareTree, wants: Iterable[Want], area: Mask, capacity: Quantities
 ) -> set[Contender]:
-    """Reduce the demand that is confined to an area to its fair share of that area.
+    """Cap the demand that can run only on the agents in `area` at its fair share of those agents.
 
     Returns the frameworks whose demand was reduced.
     """

@@ -1,4 +1,4 @@
-"""Work out how much of a waiting need its shares and guarantees cover."""
+"""Compute how many of a framework's waiting tasks are within its fair share or guarantee."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ from master.allocator.scheduler.waits import Wait
 
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
-    """Return how many more tasks of a need its user's shares of all pools cover."""
+    """Return how many more tasks of `wait` fit in the user's fair share, over all agent pools."""
     count = 0
     for pool in _pools(policy, wait):
         path = pool.shares.path(*wait.contender.pair)[:-1]
-        # Skip the top levels of the tree at which the need's node has no siblings.
+        # Skip the top levels of the share tree that have only one node, because nothing competes
+        # there.
         parents = (pool.shares.root, *path)
         top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
         count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
@@ -24,14 +25,15 @@ def units_within_share(policy: Policy, wait: Wait) -> int:
 
 
 def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:
-    """Return whether a share or a guarantee covers `count` more tasks of a need."""
+    """Return whether a fair share or a guarantee covers `count` more tasks of `wait`."""
     return max(units_within_share(policy, wait), units_within_guarantee(policy, wait)) >= count
 
 
 def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
-    """Return whether a user that holds nothing may run one task on its role's share.
+    """Return whether a task fits the last node's fair share or, if that is idle, an ancestor's.
 
-    A role with more users than tasks would otherwise get nothing.
+    This lets a user who holds nothing run one task on the role's share. Otherwise, a role with many
+    users could run nothing, because each user's share would be smaller than one task.
     """
     for node in reversed(nodes):
         if node.units_within_share(wait.size):
@@ -42,7 +44,7 @@ def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
 
 
 def has_room(nodes: Sequence[Node], wait: Wait) -> bool:
-    """Return whether one more task is within the share at each level, from the top down."""
+    """Return whether one more task is within the fair share at each level of a share-tree path."""
     return all(_is_rounded_up(nodes[: level + 1], wait) for level in range(len(nodes)))
 
 
@@ -58,13 +60,13 @@ def rivals_of(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
 
 
 def may_round_up(policy: Policy, wait: Wait) -> bool:
-    """Return whether a user's share covers a part of a need's next task."""
+    """Return whether the user's unused fair share covers at least part of the next waiting task."""
     users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
     return not wait.need.gang and any(user.is_short_of_share(wait.size) for user in users)
 
 
 def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
-    """Return whether `claimant` could preempt `holder` for its share as soon as `holder` starts."""
+    """Return whether fair sharing would let `claimant` preempt `holder` as soon as it started."""
     users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
     held, share = dict[str, int](), dict[str, int]()
     for user in users:
@@ -94,7 +96,7 @@ def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
 
 
 def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:
-    """Return how many more tasks of a need a guarantee or ownership covers."""
+    """Return how many more tasks of `wait` a role guarantee or a plan's ownership covers."""
     count = 0
     for pool in pools or _pools(policy, wait):
         nodes = (node for node in pool.shares.path(*wait.contender.pair) if node.guarantee)

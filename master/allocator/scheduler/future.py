@@ -1,13 +1,13 @@
-"""Book the earliest start of a unit that does not fit, so that other work cannot starve it.
+"""Book the earliest start for a task or gang that does not fit, so that it cannot starve.
 
-This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). No task is killed for it.
+This is the reservation step of EASY backfilling (Lifka, JSSPP 1995), and it kills no task. The
+start time is certain if tasks with time limits will free enough resources. Otherwise the start is
+an estimate, which assumes that each task without a limit is halfway through its run. Services are
+never expected to exit.
 
-Time limits give a certain start. If they do not suffice, the booking also counts on tasks without a
-limit, and expects each to run as long again as it has. It never counts on a service.
-
-A booking keeps later units from booking any agent that its unit could use. Tasks with several GPUs
-are the exception. Each of them needs one agent drained, and with one booking at a time, small tasks
-would scatter over all other agents faster than the wide tasks start.
+Once a task has a booking, later tasks may not book any agent that the task could use. Multi-GPU
+tasks are the exception, because each needs one agent drained. With only one booking at a time,
+small tasks would spread over all other agents faster than the multi-GPU tasks could start.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
 from mesos_py.resources.vector import MILLI
 
-# The number of agents that one search samples in a large cluster, and the maximum number of
-# searches per pass.
+# In a large cluster, a search for a start time samples _SAMPLE_SIZE agents. One scheduling pass
+# runs at most _MAX_SEARCHES searches.
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
-# Tasks with several GPUs book up to _MAX_WIDE agents, and at most a fraction of the agents that
-# they can use. The fraction is lower for an estimated start, which leaves GPUs idle for longer,
-# because only tasks with time limits can backfill.
+# Multi-GPU ("wide") tasks may book at most _MAX_WIDE agents at once, and at most a fraction of
+# their eligible agents. The fraction is lower if the start time is only estimated. Such a booking
+# leaves GPUs idle for longer, because only tasks with time limits can backfill.
 _MAX_WIDE: Final = 8
 _WIDE_PART: Final = 1 / 4
 _WIDE_PART_IF_ESTIMATED: Final = 1 / 8
-# An estimated start is reviewed about this many times for each doubling of the waiting time.
+# An estimated start time is recomputed about this many times while a task's waiting time doubles.
 _REVIEWS: Final = 8
-# For this long after `--fair-share-wait`, a booking for work within its share may wait for running
-# tasks of any age to finish.
+# A booking normally does not wait for old tasks without a time limit, which may never end. Work
+# within its fair share does wait for them, until this long after `--fair-share-wait` has passed.
 _UNBOUNDED_S: Final = 24 * 3600.0
 
 
 class Booker:
-    """The future bookings of one pass: one for each set of agents that needs compete for.
+    """The maker of one scheduling pass's future bookings, one per contested set of agents.
 
     Attributes:
         wake_s: When an estimated start should be reviewed.
@@ -60,16 +60,16 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
-        # The number of multi-GPU bookings that block only their own agent for later units.
+        # The number of multi-GPU bookings that leave all other agents open to further bookings.
         self._wide = 0
-        # For each booked unit: the agents that later units may not book, and one of the unit's
+        # For each booked task or gang: the agents that later work may not book, and one of its
         # bookings.
         self._by_agents: list[tuple[Mask, Booking]] = []
-        # By role, one booking of the unit that waits only for a limit or guarantee.
+        # By role, a booking for work that is blocked only by a role limit or a guarantee.
         self._by_role: dict[str, Booking] = {}
 
     def book(self, wait: Wait, verdict: Verdict) -> None:
-        """Book a blocked unit's start on the agents that no earlier unit has a claim to."""
+        """Book a future start for a blocked task or gang, avoiding agents held for earlier work."""
         policy, mask = self._model.policy, self._model.policy.agents_for(wait)
         verdict.ahead = self._by_role.get(wait.contender.role)
         if verdict.ahead is not None:
@@ -82,12 +82,13 @@ class Booker:
             self._searches += 1
             self._book_on(mask, wait, verdict)
         elif self._wide and verdict.ahead is not None:
-            # This unit also needs agents that are already booked. Block its other agents, so that
-            # further multi-GPU bookings cannot starve the unit.
+            # This task or gang cannot be booked yet, because it also needs agents that are already
+            # booked. Close its other agents to new bookings, so that multi-GPU tasks cannot starve
+            # it.
             self._by_agents.append((mask, verdict.ahead))
 
     def _claim(self, mask: Mask, booking: Booking) -> Mask:
-        """Return the agents that a booking keeps later units from booking."""
+        """Return the agents that later tasks may not book because of `booking`."""
         wait, policy = booking.wait, self._model.policy
         part = _WIDE_PART if booking.is_certain else _WIDE_PART_IF_ESTIMATED
         most = min(_MAX_WIDE, part * policy.agents_for(wait).bit_count())
@@ -98,8 +99,8 @@ class Booker:
 
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model, policy = self._model, self._model.policy
-        # A booking must not keep resources idle for tasks that may never end. The horizon grows
-        # with the wait, so tasks of any finite length are waited for eventually.
+        # Do not keep resources idle while waiting for tasks older than `horizon_s`, which may never
+        # end. The horizon grows with the waiting time, so it eventually covers any finite task.
         waited_s = model.now_s - wait.since_s
         horizon_s = max(policy.options.hold_horizon_s, waited_s / 2)
         counts_on_all = (
@@ -127,21 +128,21 @@ class Booker:
         elif search.may_be_overtaken():
             self._by_role[wait.contender.role] = bookings[0]
         else:
-            # The role is only waiting at its limit. Charging a booking to it would needlessly keep
-            # other roles from the pool.
+            # The task waits only for its role's limit, and no smaller task can overtake it. A
+            # booking would needlessly withhold resources from other roles.
             return
         verdict.keeps_booking = True
         model.book(bookings)
 
 
-# How reliable a task's end time is, in the order that a booking prefers. Guesses change with every
-# pass, so a booking prefers the agents that it already has. Moving would give up the resources
-# collected there.
+# How reliable a running task's end time is, from most to least preferred. Estimates change with
+# every scheduling pass, so a booking prefers the agents that it already has. Moving to other agents
+# would give up the free resources collected so far.
 _CERTAIN, _GUESS_ON_OWN_AGENT, _GUESS = range(3)
 
 
 class _Release(NamedTuple):
-    """The expected exit of a task. `when` is the reliability (such as _CERTAIN) and the time."""
+    """The expected exit of a task. `when` is a (reliability, time) pair, as in (_CERTAIN, 60.0)."""
 
     when: tuple[int, float]
     task: Tenant
@@ -149,7 +150,7 @@ class _Release(NamedTuple):
 
 
 class _Search:
-    """A search that releases running tasks in order of expected exit until a unit fits.
+    """A simulation that ends running tasks in their expected order until a task or gang fits.
 
     Attributes:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
@@ -162,13 +163,14 @@ class _Search:
         self._model = model
         self._wait = wait
         self._releases = sorted(releases, key=attrgetter("when"))
-        # For each agent: the resources available at the current point of the search, and the part
-        # that comes from exiting tasks.
+        # By agent, `_rooms` has the resources available at the current point of the simulation.
+        # `_freed` has the part of those resources that comes from exited tasks.
         self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
         self.found: tuple[float, float] = math.inf, math.inf
         for site in (each for each in sites if each.borrowed or each.agent.windows):
-            # The first resources to be freed go to paused units and to windows.
+            # Paused tasks, advance reservations and maintenance get freed resources first, so
+            # deduct what they are owed.
             owed = windows.unused(site.agent, model.in_the_way(wait, site), (), model.now_s)
             add(owed, {"cpus": site.borrowed})
             add(self._rooms[site], owed, -1)
@@ -177,12 +179,12 @@ class _Search:
         self.is_for_rule = sum(self._fitting_now.values()) >= wait.together
 
     def may_be_overtaken(self) -> bool:
-        """Return whether a smaller task could take the place of a task that ends."""
+        """Return whether smaller tasks could take freed resources before the waiting work fits."""
         sizes = (each.task.resources.scalars for each in self._releases)
         return self._wait.together > 1 or not all(covers(size, self._wait.size) for size in sizes)
 
     def run(self) -> list[Booking]:
-        """Return the parts of the earliest booking, or nothing if the unit may never fit."""
+        """Return one booking per agent for the earliest start, or [] if the work may never fit."""
         model, releases, mark = self._model, self._releases, self._model.mark()
         fitting, start_s, next_try = dict(self._fitting_now), model.now_s, 0
         total, found = sum(fitting.values()), list[Booking]()
@@ -204,7 +206,8 @@ class _Search:
                 found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
                 self.found = when[0], start_s
                 break
-            # Checking the hard rules is slow, so check less often as more tasks are released.
+            # Checking limits and guarantees is slow, so check less often as more tasks are
+            # released.
             next_try = number + 1 + number // 10
         model.undo(mark)
         return found
@@ -214,10 +217,11 @@ class _Search:
         return int(max(0, min(count, self._model.seats(self._wait, site)))) if count else 0
 
     def _assign(self, fitting: Mapping[Site, int], *, is_guess: bool) -> dict[Site, int]:
-        """Spread the unit's tasks over the agents.
+        """Choose how many of the waiting tasks to book on each agent.
 
-        With a certain start, free resources are booked last, so that others can use them. With a
-        guessed start they are booked first, because the guess may be wrong.
+        If the start time is certain, prefer resources that running tasks will free, so that other
+        work can use what is free now. If the start is an estimate, which may be wrong, prefer
+        resources that are already free.
         """
         preferred = self._fitting_now
         if not (is_guess or self.is_for_rule):
@@ -231,7 +235,7 @@ class _Search:
         return counts
 
     def _is_allowed(self, counts: Mapping[Site, int]) -> bool:
-        """Return whether the hard rules allow all of the tasks at once."""
+        """Return whether limits and guarantees allow all tasks in `counts` to run at once."""
         model, wait, mark = self._model, self._wait, self._model.mark()
         try:
             for site, count in counts.items():
@@ -276,7 +280,8 @@ def _releases(
                 yield _Release((_CERTAIN, task.until_s), task, site)
             elif age_s <= horizon_s or counts_on_all:
                 is_own = age_s <= horizon_s and wait.keeps_booking and agent_id in wait.agents
-                # An agent of an old release may not report when a task started.
+                # The age is infinite if an agent on an older mesos-py release did not report the
+                # task's start time.
                 end_s = now_s + (age_s if age_s < math.inf else 0.0)
                 yield _Release((_GUESS_ON_OWN_AGENT if is_own else _GUESS, end_s), task, site)
         for unit in model.units.killed_on(agent_id):
@@ -285,7 +290,7 @@ def _releases(
 
 
 def _placed(model: Model, site: Site) -> Iterator[Tenant]:
-    """Yield the batch tasks that this pass has placed on an agent, as if they had just started."""
+    """Yield the batch tasks that this scheduling pass placed on an agent, as if just started."""
     for booking in site.placed:
         wait, agent_id = booking.wait, site.agent.agent_id
         if not wait.need.service:

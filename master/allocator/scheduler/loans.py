@@ -1,7 +1,8 @@
-"""Decide which paused units must stay paused, and limit the time that a unit spends paused.
+"""Decide which paused tasks must stay paused, and limit the time that a task spends paused.
 
-The ledger does not say whose CPUs a task has borrowed. An agent's *debt* is the CPUs by which its
-tasks would exceed it if all of them ran, and any of its paused units can cover that debt.
+The master does not record whose CPUs a task has borrowed. Instead, each agent has a *debt*: the
+number of CPUs by which the agent would be overcommitted if all its tasks ran. Any paused task on
+the agent can cover the debt by staying paused.
 """
 
 from __future__ import annotations
@@ -14,40 +15,41 @@ from master.allocator.scheduler.units import Unit, cpus_of
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
-# A unit stops lending its CPUs to new work once it has been paused for more than MAX_PAUSED_PART of
-# its lifetime and for longer than ALLOWANCE_S.
+# A task or gang stops lending its CPUs to new work once its total paused time exceeds both
+# ALLOWANCE_S and the fraction MAX_PAUSED_PART of its lifetime.
 MAX_PAUSED_PART: Final = 0.2
 ALLOWANCE_S: Final = 60.0
 
 
 def is_within_bound(unit: Unit, time_s: float) -> bool:
-    """Return whether a unit's total paused time is within its limit at `time_s`.
+    """Return whether the total paused time of a task or gang is within the limit at `time_s`.
 
-    `time_s` is the current time, or an earlier time in the unit's current pause.
+    `time_s` is the current time, or an earlier time during the current pause.
     """
     return unit.paused_s(time_s) <= max(ALLOWANCE_S, MAX_PAUSED_PART * (time_s - unit.since_s))
 
 
 def may_lend(unit: Unit, now_s: float) -> bool:
-    """Return whether more work may start on a unit's CPUs."""
+    """Return whether a task or gang may be paused, or stay paused, to lend CPUs to new work."""
     is_pausable = all(task.can_pause and not task.unit.service for task in unit.tasks)
     return is_pausable and is_within_bound(unit, now_s)
 
 
 def paused_part(unit: Unit, now_s: float) -> float:
-    """Return the fraction of its lifetime that a unit has spent paused, if paused a minute more."""
+    """Return the paused fraction of `unit`'s lifetime, assuming one more minute of pause."""
     return (unit.paused_s(now_s) + ALLOWANCE_S) / (now_s - unit.since_s + ALLOWANCE_S)
 
 
 def keep_paused(model: Model) -> list[Unit]:
-    """Keep enough units paused in a new model to cover each agent's CPU debt.
+    """Keep enough tasks paused in a new `Model` that no agent's CPUs are overcommitted.
 
-    Returns all units that had paused tasks, including the units that can now resume.
+    Returns every `Unit` that had paused tasks, including those that can now resume.
     """
     lent, now_s = model.rules.holds.lent, model.now_s
     sites = [model.site(each) for each in lent if model.has_agent(each)]
     units = dict.fromkeys(u for site in sites for u in model.units.on(site.agent.agent_id))
-    # Gangs, and the units whose leases end first, are the first to resume.
+    # Entries early in this order stay paused. Gangs, and tasks whose pause expires soonest, sort
+    # last so that they resume first.
     order = sorted(
         (unit for unit in units if unit.is_paused),
         key=lambda unit: (len(unit.tasks), -unit.first.resumes_s, paused_part(unit, now_s)),
@@ -64,16 +66,16 @@ def keep_paused(model: Model) -> list[Unit]:
     for unit in (each for each in order if each not in model.paused):
         _keep_for_headroom(model, unit)
     for site in sites:
-        # An agent is overdrawn if it has resumed a task whose CPUs are still in use.
+        # Spare CPUs can still be negative if the agent resumed a task while its CPUs were lent out.
         site.spare["cpus"] = max(0, site.spare["cpus"])
     return [unit for unit in units if unit.has_paused_tasks]
 
 
 def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> list[Unit]:
-    """Return `others` plus the `spent` units that must still stay paused.
+    """Return `others` plus the members of `spent` that must stay paused.
 
-    A spent unit may not lend to new work. It can resume if other units cover its debt and are able
-    to stay paused for at least as long.
+    `spent` has the paused tasks and gangs that may not lend CPUs to new work. Each can resume if
+    other paused tasks cover the borrowed CPUs and can stay paused for at least as long.
     """
     kept = [*others, *spent]
     for unit in spent:
@@ -92,10 +94,11 @@ def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> li
 
 
 def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
-    """Assign to a unit the debt of the work that started before the unit hit its pause limit.
+    """Return whether `unit`, which has reached its pause limit, must stay paused for borrowers.
 
-    Work that started later, or outlasts the unit's lease, has borrowed from other units. Returns
-    whether the unit must stay paused.
+    Only tasks that started before the limit was reached count as borrowers, and the CPUs that
+    `unit` covers are deducted from `debts`. A task that started later, or that outlasts this pause,
+    has borrowed from other paused tasks.
     """
     since_s, is_needed = unit.first.paused_since_s or 0.0, False
 
@@ -113,10 +116,11 @@ def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
 
 
 def _keep_for_headroom(model: Model, unit: Unit) -> None:
-    """Keep a unit paused if resuming it would leave too few free CPUs for the guarantees."""
+    """Keep a task or gang paused if resuming would leave too few free CPUs for role guarantees."""
     first, lacking = unit.first, model.rules.quota.deficit().get("cpus", 0)
     if lacking:
-        # For work that ends soon, the idle CPUs of the other paused units will do as headroom.
+        # The borrowing tasks end soon, so the idle CPUs of other paused tasks may count as free for
+        # the guarantees.
         paused = [task for each in model.paused for task in each.tasks]
         borrowed = sum(model.site(each).borrowed for each in {task.agent_id for task in paused})
         lacking -= max(0, cpus_of(paused) - borrowed)
@@ -133,7 +137,7 @@ def _keep_for_headroom(model: Model, unit: Unit) -> None:
 
 
 def enough(units: Sequence[Unit], debts: dict[str, int]) -> list[Unit]:
-    """Return the first units whose CPUs cover each agent's debt, without redundant units."""
+    """Choose, in order, just enough of `units` to cover each agent's borrowed CPUs in `debts`."""
 
     def pay(unit: Unit, sign: int) -> None:
         for task in unit.tasks:

@@ -1,6 +1,6 @@
-"""A what-if copy of the cluster, in which a pass places waiting units and stops running ones.
+"""A scratch copy of the cluster, on which a scheduling pass tries placements and preemptions.
 
-Offers are not work, so the model counts them as free. Every change can be undone.
+Offered resources count as free, because no task uses them yet. Trial changes can be undone.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ from mesos_py.resources.vector import EMPTY, total
 
 @dataclass(slots=True, eq=False)
 class Site:
-    """One agent in the model.
+    """The simulated state of one agent during a scheduling pass.
 
     Attributes:
-        unallocated: What was free or on offer when the pass began.
+        unallocated: The resources that were free or on offer when the pass began.
         spare: The unreserved part of `unallocated` that the pass has not used.
         reserved: The reserved part of `unallocated` that the pass has not used.
-        coming: What the stopped tasks will free, as far as the pass has not used it.
+        coming: The resources that stopped tasks will free and that the pass has not used.
         future: The future booking on the agent, if there is one.
-        has_holds: Whether the agent has windows or GPUs, which may keep resources from a need.
-        loan: The idle CPUs of paused units that short work may borrow.
-        borrowed: The CPUs of paused units that other tasks use, plus `overdrawn`.
-        overdrawn: The CPUs that are still borrowed although their lenders have resumed.
+        has_holds: Whether resources may be withheld for advance reservations, maintenance or GPUs.
+        loan: The idle CPUs of paused tasks, which short tasks may borrow.
+        borrowed: The CPUs of paused tasks that other tasks use, plus `overdrawn`.
+        overdrawn: The CPUs that are still borrowed although the paused tasks have resumed.
     """
 
     agent: AgentRow
@@ -61,12 +61,14 @@ class Site:
 
 
 class Model:
-    """The agents that a pass has read, with the shares and hard rules kept in step.
+    """The simulated cluster of one scheduling pass.
+
+    Agents are loaded on demand. Each change also updates the fair-share and quota accounting.
 
     Attributes:
         bookings: One booking for each placed task, and the future bookings.
-        stopped: The units that the pass counts as ended.
-        paused: The units that should be paused.
+        stopped: The tasks and gangs that the pass treats as ended.
+        paused: The tasks and gangs that should be paused.
     """
 
     def __init__(
@@ -96,7 +98,7 @@ class Model:
     def sites_for(
         self, wait: Wait, agent_ids: Iterable[str], *, with_surplus: bool = False
     ) -> list[Site]:
-        """Return the given agents that could run a task of the need if they were empty."""
+        """Return the `Site` of each given agent that, if empty, could run a task of `wait`."""
         found, reservations = [], self.rules.reservations
         is_suitable = partial(can_host, wait.contender, wait.need, with_surplus=with_surplus)
         for agent_id in agent_ids:
@@ -121,7 +123,7 @@ class Model:
             reserved = free - free.unreserved if free.has_reserved else EMPTY
             agent, pool = self._agents[agent_id], self.policy.pool_of(agent_id)
             site = Site(agent, pool, offers, free, dict(free.unreserved.scalars), reserved)
-            # Views written for earlier releases lack this method.
+            # A `ClusterView` written for an older mesos-py release may lack `overdrawn`.
             site.overdrawn = view.overdrawn(agent_id) if hasattr(view, "overdrawn") else 0
             site.borrowed = site.overdrawn
             site.has_holds = bool(agent.windows) or "gpus" in agent.total.plain.scalars
@@ -129,7 +131,7 @@ class Model:
         return site
 
     def spare(self, agent_id: str) -> Quantities | None:
-        """Return an agent's unused resources, or None if the pass has not read the agent."""
+        """Return an agent's unused resources, or None if the agent has not been loaded yet."""
         site = self._sites.get(agent_id)
         return site.spare if site is not None else None
 
@@ -146,11 +148,14 @@ class Model:
     # --- Queries ---------------------------------------------------------------------------------
 
     def ends_s(self, wait: Wait) -> float:
-        """Return the latest time at which a task of the need would end if it started now."""
+        """Return the latest time at which a task of `wait` would end if it started now."""
         return self.now_s + (wait.need.max_task_s or math.inf)
 
     def room(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
-        """Return the resources on an agent that a need could take, ignoring the hard rules."""
+        """Return the resources that a task of `wait` could take on an agent, ignoring quota.
+
+        With `coming`, the result includes the resources that stopped tasks will free.
+        """
         room = self.unbooked(wait, site, coming=coming)
         if not site.has_holds:
             return room
@@ -165,13 +170,13 @@ class Model:
         return room
 
     def in_the_way(self, wait: Wait, site: Site) -> list[Window]:
-        """Return the maintenance and other roles' reservations that a task would run into."""
+        """Return the maintenance and other roles' reservations that a new task would overlap."""
         if not site.agent.windows:
             return []
         return windows.in_the_way(site.agent, wait.contender.role, self.ends_s(wait), self.now_s)
 
     def loads(self, site: Site) -> list[windows.Load]:
-        """Return the running and the placed tasks of an agent, without the stopped ones."""
+        """Return the usage of an agent's running and newly placed tasks, except stopped tasks."""
         running = (t for t in self.units.tasks_on(site.agent.agent_id) if t not in site.stopped)
         return [
             *(windows.Load(task.role, task.resources.scalars, task.until_s) for task in running),
@@ -179,7 +184,7 @@ class Model:
         ]
 
     def reserved_seats(self, wait: Wait, site: Site) -> int:
-        """Return how many more tasks the advance reservations of the need's role cover here."""
+        """Return how many more tasks of `wait` fit its role's advance reservations on an agent."""
         notice_s = self.policy.options.revocation_grace_s
         own = windows.open_to(site.agent, wait.contender.role, self.now_s, notice_s)
         named = {n for each in own for n in windows.amounts_of(each, site.agent) if n in wait.size}
@@ -189,7 +194,11 @@ class Model:
         return times_in(left, {name: wait.size[name] for name in named})
 
     def unbooked(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
-        """Return the result of `room` before deducting the holds for windows and free GPUs."""
+        """Return the resources on an agent that other bookings leave for a task of `wait`.
+
+        Unlike `room`, this does not deduct what is withheld for advance reservations, maintenance
+        and free GPUs.
+        """
         room, future = site.spare, site.future
         if coming and site.coming:
             add(room := dict(room), site.coming)
@@ -200,9 +209,10 @@ class Model:
         return room
 
     def is_declined(self, wait: Wait, site: Site) -> bool:
-        """Return whether the framework has declined room for a task of the need on an agent.
+        """Return whether the framework has declined an offer on this agent that would fit a task.
 
-        Gangs and preempted resources are offered regardless: only a part may have been declined.
+        Declines are ignored for gangs and for resources freed by preemption, because the declined
+        offer may have held only a part of what the framework needs.
         """
         refusals = wait.contender.refusals.get(site.agent.agent_id)
         if not refusals or wait.need.gang or wait.paid or wait.has_grown:
@@ -211,7 +221,7 @@ class Model:
         return is_blocked and wait.contender.contending
 
     def seats(self, wait: Wait, site: Site) -> float:
-        """Return how many more tasks `per_agent`, or the need's fixed ports, allow on an agent."""
+        """Return how many more tasks of `wait` an agent can take, given `per_agent` and ports."""
         need = wait.need
         most = 1 if need.resources.ranges or need.resources.sets else need.per_agent
         if not most:
@@ -222,7 +232,7 @@ class Model:
         return most - taken
 
     def obstacle(self, wait: Wait, site: Site, *, coming: bool = False) -> str:
-        """Return the skip code of what keeps one more task off an agent, or "" if it fits."""
+        """Return the skip code that says why one more task cannot start on an agent, or ""."""
         size, future = wait.need.resources, site.future
         room = self.room(wait, site, coming=coming)
         if not covers(room, size.scalars):
@@ -246,17 +256,17 @@ class Model:
         return refusal if refusal or coming or wait.paid else self._refusal_before_exit(wait, site)
 
     def refusal(self, wait: Wait, site: Site, amounts: Quantities, *, coming: bool = False) -> str:
-        """Return the skip code of the hard rule that denies resources to a need, or ""."""
+        """Return the skip code of the rule, such as quota, that denies `amounts`, or ""."""
         if not amounts or not self.rules.has_rules:
             return ""
-        # Preemption only moves resources between frameworks, so an existing shortfall of the
-        # guarantees must not block it.
+        # Too few resources may already be free to cover the unmet guarantees. Tolerate that deficit
+        # for a preemption, which only moves resources between frameworks.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
 
     def _passed(self, wait: Wait) -> list[Booking]:
-        """Return the future bookings that start after a task of the need would have ended."""
+        """Return the future bookings that start after a task of `wait` would have ended."""
         return [each for each in self._futures if self.ends_s(wait) <= each.start_s]
 
     def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
@@ -267,7 +277,7 @@ class Model:
     # --- Changes ---------------------------------------------------------------------------------
 
     def mark(self) -> int:
-        """Return a point to which `undo` can go back."""
+        """Return a savepoint to which `undo` can roll back."""
         return len(self._undo)
 
     def undo(self, mark: int) -> None:
@@ -291,8 +301,8 @@ class Model:
         later = least(amounts, site.coming) if coming else {}
         kept = subtract(amounts, later)
         borrowed = subtract(kept, site.spare)
-        # The task backfills if it uses a future booking's resources, or the part of a limit that is
-        # charged to such a booking.
+        # The task is a backfill if it uses resources that a future booking withholds. It is also a
+        # backfill if it fits a role limit only by ignoring such a booking.
         is_backfill = bool(borrowed)
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
@@ -300,7 +310,7 @@ class Model:
             is_backfill |= bool(
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)
             )
-        # A task on borrowed CPUs does not have to wait for the need's victims to exit.
+        # A task on borrowed CPUs can start now, even if tasks preempted for `wait` have not exited.
         may_wait = wait.paid and not is_borrowing
         is_freeing = later or (
             self.stopped and (coming or (may_wait and self._refusal_before_exit(wait, site)))
@@ -357,7 +367,7 @@ class Model:
                 self._add(node.paused, {"cpus": cpus_of([task])} if unit in self.paused else {}, -1)
 
     def _repay(self, site: Site, cpus: int, *, is_lender: bool) -> None:
-        """Use the CPUs of a stopped task to repay the CPUs borrowed from paused units."""
+        """Use a stopped task's CPUs to repay the CPUs borrowed from the agent's paused tasks."""
         repaid = min(cpus, site.borrowed)
         self._add(site.coming, {"cpus": repaid}, -1)
         self._set(site, "borrowed", site.borrowed - repaid)
@@ -366,15 +376,15 @@ class Model:
             self._set(site, "loan", max(0, site.loan - cpus + repaid))
 
     def recall(self, site: Site, cpus: int) -> None:
-        """Count the paused tasks of an agent as running. Its spare CPUs may then be negative."""
+        """Count an agent's paused tasks as running again. `site.spare` may become negative."""
         add(site.spare, {"cpus": -cpus})
         self.rules.lend(site.agent, -cpus)
 
     def pause(self, unit: Unit, *, lends: bool) -> None:
-        """Count a unit as paused.
+        """Simulate pausing a task or gang.
 
-        The unit's CPUs first cover any CPU shortfall on its agents. If `lends` is set, short work
-        may borrow the remaining CPUs.
+        The freed CPUs first cover any CPU overcommitment on their agents. If `lends` is set, short
+        tasks may borrow the remaining CPUs.
         """
         self.paused[unit] = None
         self._undo.append(partial(self.paused.pop, unit))
@@ -387,9 +397,10 @@ class Model:
                 self._add(node.paused, {"cpus": cpus}, 1)
 
     def borrow(self, site: Site, cpus: int) -> None:
-        """Move CPUs from an agent's `loan` to its `spare`, for the task that is placed next.
+        """Make paused tasks' CPUs available to the next placed task, by moving them to `spare`.
 
-        The CPUs left in `loan` cannot meet a guarantee, because the paused tasks will resume.
+        Only these CPUs count as free for quota. The CPUs left in `site.loan` cannot meet a
+        guarantee, because the paused tasks will resume.
         """
         self._lend(site, cpus)
         self._set(site, "loan", site.loan - cpus)
@@ -397,11 +408,11 @@ class Model:
         self._add(site.spare, {"cpus": cpus}, 1)
 
     def release(self, task: Tenant, site: Site) -> None:
-        """Count a task as ended for the hard rules only."""
+        """Stop counting a task against limits and guarantees, without freeing it on the agent."""
         self._charge((task.framework_id, task.role), site, task.resources.scalars, -1, task.short)
 
     def book(self, bookings: Iterable[Booking]) -> None:
-        """Add the parts of a future booking. This cannot be undone."""
+        """Record the per-agent bookings for one future start. `undo` does not revert this."""
         for booking in bookings:
             site = self.site(booking.agent_id)
             if booking.kept or booking.slack:
@@ -412,7 +423,7 @@ class Model:
             self._futures.append(booking)
 
     def charge(self, wait: Wait, site: Site, amounts: Quantities) -> None:
-        """Count resources as held by a need's framework, for the hard rules only."""
+        """Count `amounts` against a framework's limits and guarantees, without placing a task."""
         self._charge(wait.contender.pair, site, amounts, 1)
 
     def _charge(

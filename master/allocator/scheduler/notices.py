@@ -1,4 +1,4 @@
-"""Keep the master's revocations in step with the victims that the latest pass has chosen."""
+"""Issue and withdraw preemption notices to match the victims of the latest scheduling pass."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from mesos_py.resources.vector import total
 
 
 class Notice(NamedTuple):
-    """A task to preempt. Without a beneficiary, later passes do not withdraw the notice."""
+    """A task to preempt, and the framework (`beneficiary`) that will get its resources.
+
+    If `beneficiary` is empty, the notice is unconditional and is never withdrawn.
+    """
 
     task: Tenant
     beneficiary: str
@@ -21,7 +24,7 @@ class Notice(NamedTuple):
 
 
 class Notices:
-    """The revocations that the master has not ended, and the changes that it has yet to fetch.
+    """The preemptions in progress, and the changes to them that the master has yet to fetch.
 
     Attributes:
         beneficiaries: For each task under notice, the framework that will get its resources.
@@ -41,14 +44,14 @@ class Notices:
         return bool(self._active)
 
     def give(self, notices: Iterable[Notice]) -> None:
-        """Start revocations for the tasks that are not yet under notice."""
+        """Start preempting the given tasks, except those that already have a preemption notice."""
         unnoticed = (n for n in notices if _key(n.task) not in self.beneficiaries)
         for revocation in revocations_for(unnoticed):
             self._add(revocation)
             self.new.append(revocation)
 
     def keep_only(self, view: ClusterView, chosen: Collection[TaskKey]) -> None:
-        """Withdraw the notices of the running tasks that are no longer victims."""
+        """Withdraw the preemption notices of running tasks that are no longer in `chosen`."""
         for revocation in self:
             framework_id, task_ids = revocation.framework_id, revocation.task_ids
             unchosen = {each for each in task_ids if (framework_id, each) not in chosen}

@@ -1,4 +1,4 @@
-"""The order in which a pass serves waiting work.
+"""The order in which a scheduling pass serves waiting tasks.
 
 At each level of the share tree, the sibling that is furthest below its share goes first, and the
 longest wait breaks ties. A user's own work goes by priority, then services before batch work, and
@@ -19,13 +19,14 @@ from master.allocator.scheduler.policy import Policy
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
 
-# A waiting need, or a framework that takes offers and has no waiting need.
+# A queue item: a framework's waiting tasks, or a framework that takes offers but has declared no
+# waiting tasks.
 Item: TypeAlias = Wait | Contender
 
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """A node of the share tree with a heap of its children or, at the bottom, one item."""
+    """A queue entry for a share-tree node. It holds a heap of child entries, or a single item."""
 
     node: Node
     number: int
@@ -36,7 +37,7 @@ class _Entry:
 
 
 class Order:
-    """A priority queue of waiting work that is reordered as placements change the holdings."""
+    """A priority queue of waiting work, reordered as each placement changes a user's usage."""
 
     def __init__(self, policy: Policy, items: Iterable[Item]) -> None:
         self._policy = policy
@@ -71,7 +72,7 @@ class Order:
         return entry.item
 
     def advance(self, *, is_done: bool) -> None:
-        """Remove the first item or leave it in the queue, and sort its ancestors again."""
+        """Reorder the queue after serving the first item, and remove that item if `is_done`."""
         self.size -= is_done
         for parent, entry in zip(self._path[-2::-1], self._path[:0:-1], strict=True):
             if is_done and not entry.heap:
@@ -85,8 +86,8 @@ class Order:
         item, usage = entry.item, 0.0
         need = item.need if isinstance(item, Wait) else None
         if (need is None or need.preemptible) and len(entry.user.children) > 1:
-            # Rank a framework lower once it has an equal part of its user's holdings, because
-            # further tasks would be preempted for the user's other frameworks.
+            # Move a framework back once it holds an equal part of its user's resources. Any further
+            # tasks would only be preempted for the same user's other frameworks.
             usage = self._shares.usage(entry.node)
             if usage * len(entry.user.children) < self._shares.usage(entry.user, with_past=False):
                 usage = 0.0

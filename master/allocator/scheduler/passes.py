@@ -1,7 +1,8 @@
-"""One pass over the waiting work: place each unit, else pause or preempt for it, else book it.
+"""Run one scheduling pass over all waiting tasks and gangs.
 
-A pass changes nothing. Its result is the bookings and victims that the cluster should have now, and
-the caller reconciles them with the previous ones.
+For each, the pass tries free resources, then pausing or preempting other tasks, and finally booking
+a later start. A pass has no side effects. Its result is the bookings and victims that the cluster
+should have now, which the caller reconciles with the previous result.
 """
 
 from __future__ import annotations
@@ -34,21 +35,23 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 
-# The most tasks, apart from gangs, that one pass places. Ordinary offers hand out the rest.
+# The maximum number of tasks that one scheduling pass places, apart from gangs. Further tasks get
+# their resources through ordinary offers.
 _MAX_PLACED: Final = 2000
-# The most frameworks without needs whose offers one pass takes into account.
+# The maximum number of higher-ranked frameworks that `_is_wanted` checks for each placement.
 _MAX_EARLIER: Final = 8
-# The shortest wait after which a user counts as starving, and how many starving users a pass serves
-# first.
+# A user counts as starving after waiting for at least _MIN_STARVING_S. A scheduling pass serves up
+# to _MAX_STARVING such users ahead of the fair-share order.
 _MIN_STARVING_S: Final = 3600.0
 _MAX_STARVING: Final = 8
 
 
 class Pass:
-    """A pass and, after `run`, its result.
+    """One scheduling pass, which holds its result after `run` returns.
 
     Attributes:
-        unbound: Placements that are left to the offers, which may go to another framework first.
+        unbound: The non-binding placements. Their resources go through ordinary offers, which
+            another framework may get first.
     """
 
     def __init__(self, model: Model, vacancies: Vacancies, preemption: Preemption) -> None:
@@ -62,10 +65,11 @@ class Pass:
         self.pauser = Pauser(model, vacancies, is_enabled=preemption.victim_policy is not None)
         self._room = RoomMaker(model, self._placer, self.pauser, self.preemptor)
         self._booker = Booker(model, vacancies)
-        # The frameworks without needs that came earlier in the order.
+        # The frameworks passed so far in the fair-share order that take offers but have declared no
+        # waiting tasks.
         self._earlier: list[Contender] = []
-        # The verdict of the first blocked need of each kind. Later needs of that kind copy the
-        # verdict.
+        # By `Wait.kind`, the verdict of the first blocked request. Equivalent requests copy that
+        # verdict instead of repeating the search.
         self._blocked: dict[Hashable, Verdict] = {}
 
     @property
@@ -74,15 +78,15 @@ class Pass:
         return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s, self._review_s)
 
     def run(self) -> None:
-        """Serve all waiting needs, those with the strongest claim first.
+        """Serve all waiting tasks.
 
-        Needs for which tasks were already preempted come first. They are followed by advance
-        reservations, guarantees, the holders of future bookings and starving users. The remaining
-        needs are served in fair-share order, and needs beyond their share come last.
+        Work for which tasks were already preempted comes first. Next come advance reservations,
+        guarantees, work with a future booking, and starving users. The remaining work is served in
+        fair-share order, and work beyond its fair share comes last.
         """
         waits = self._policy.waits
-        # Confirm the oldest preemptions first, so that another need cannot take the resources that
-        # their victims free.
+        # Confirm the oldest preemptions first, so that newer requests cannot take the resources
+        # that those preemptions free.
         for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
             self._confirm(wait)
         self._serve_reservations()
@@ -90,14 +94,14 @@ class Pass:
         holders = (each for each in waits if each.keeps_booking)
         for wait in sorted(holders, key=attrgetter("booked_s", "turn")):
             if self._serve_out_of_order(wait):
-                # Another need went first, but this need keeps its place in line.
+                # Other work overtook `wait`, but `wait` keeps its booking's place in the queue.
                 self.verdicts[wait].keeps_booking = True
         for wait in self._starving():
             self._serve_out_of_order(wait)
         waiting = {wait.contender for wait in (*waits, *self._policy.impossible)}
         contenders = self._policy.roster.all_contenders()
         idle = (each for each in contenders if each.contending and each not in waiting)
-        # A framework whose needs are met and that declines offers wants nothing more.
+        # Skip a framework that has all the tasks it declared and that declines offers.
         others = [each for each in idle if not (each.needs and each.declined)]
         beyond_share = self._serve_in_order([*self._unserved(), *others], defers=True)
         self._serve_in_order(beyond_share, defers=False)
@@ -110,7 +114,7 @@ class Pass:
     # --- The order -------------------------------------------------------------------------------
 
     def _serve_reservations(self) -> None:
-        """Serve the units that an advance reservation covers, on the agents of the reservation."""
+        """Serve the waiting tasks that an advance reservation covers, on the reserved agents."""
         model, policy, waits = self.model, self._policy, self._unserved()
         agents = {
             role: [a for a in policy.reach.with_windows if model.rules.has_reservation(role, a)]
@@ -124,31 +128,32 @@ class Pass:
             count = min(sum(seats.values()), self.verdicts[wait].left)
             mask = policy.reach.mask_of(each for each in own if seats.get(each.agent_id))
             if count >= wait.together and (pools := topology.within(model, wait, (), mask)):
-                # Competing needs take turns. Each turn places several tasks, so that a large
+                # Competing requests take turns. Place several tasks per turn, so that a large
                 # reservation fills quickly.
                 count = math.ceil(count / order.size**2)
                 served = self._serve(wait, count, count, pools, is_firm=True, is_reserved=True)
             order.advance(is_done=not served)
 
     def _has_room_elsewhere(self, wait: Wait) -> bool:
-        """Return whether all waiting tasks of a need fit on free, unbooked resources."""
+        """Return whether all remaining tasks of `wait` fit on free, unbooked resources."""
         count = min(self.verdicts[wait].left, _MAX_PLACED)
         has_room = self._placer.fits(wait, count, self._booked_agents())
         if has_room:
-            # Check again soon, because another need may take or book that room first.
+            # Check again soon, because other tasks may take or book those free resources first.
             self._review_s = self.model.now_s
         return has_room
 
     def _booked_agents(self) -> set[str]:
-        """Return the agents on which the last pass booked a later start."""
+        """Return the agents on which the previous scheduling pass booked a future start."""
         return {each for wait in self._policy.waits if wait.keeps_booking for each in wait.agents}
 
     def _serve_guarantees(self) -> None:
-        """Serve the units that a guarantee or ownership covers. No booking delays them."""
+        """Serve the tasks within a role guarantee or plan ownership, ahead of future bookings."""
         policy = self._policy
         if not any(node.guarantee for pool in policy.pools for node in pool.shares.nodes.values()):
             return
-        # A task in one pool does not use up the ownership in another, so the total is fixed here.
+        # Compute each total once, up front. A task placed in one `Pool` does not use up the
+        # ownership in another, so recomputing alone could allow too many tasks.
         allowed = {wait: units_within_guarantee(policy, wait) for wait in self._unserved()}
         order = Order(policy, (wait for wait, count in allowed.items() if count))
         while isinstance(wait := order.first(), Wait):
@@ -160,9 +165,9 @@ class Pass:
             order.advance(is_done=not served)
 
     def _serve_out_of_order(self, wait: Wait) -> bool:
-        """Serve a need's next unit ahead of the fair-share order, unless a need overtakes it.
+        """Serve the next task or gang of `wait` ahead of the fair-share order.
 
-        Returns whether the need was overtaken.
+        If other work has the right to overtake `wait`, serve that work instead and return true.
         """
         verdict = self.verdicts[wait]
         if verdict.left < wait.count or verdict.obstacle:
@@ -171,8 +176,8 @@ class Pass:
         if not passing:
             self._serve(wait, 1, verdict.left, is_firm=True)
             return False
-        # Serve one of the overtaking needs now. The normal order could give the resources to a need
-        # that has no right to overtake.
+        # Serve one of the overtaking requests now. If the resources were left to the normal order,
+        # they could go to a request that has no right to overtake.
         unblocked = (each for each in passing if not self.verdicts[each].obstacle)
         first = Order(self._policy, unblocked).first()
         if isinstance(first, Wait):
@@ -180,7 +185,7 @@ class Pass:
         return True
 
     def _starving(self) -> list[Wait]:
-        """Return the top-ranked need of each starving user, the longest-waiting user first.
+        """Return the top-ranked `Wait` of each starving user, the longest-waiting user first.
 
         The fair-share order may never reach such a user, because other users can keep the role's
         usage high.
@@ -193,7 +198,7 @@ class Pass:
         return list(islice(filter(self._is_starving, firsts.values()), _MAX_STARVING))
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
-        """Return the pools in which an owner reclaims before it takes what is free in others."""
+        """Return the pools where a consumer must reclaim what it owns before using other pools."""
         policy = self._policy
         if not policy.reclaims_first or len(policy.pools) == 1 or wait.need.gang:
             return []
@@ -201,10 +206,10 @@ class Pass:
         return [pool for pool in pools if units_within_guarantee(policy, wait, [pool])]
 
     def _passes_booking(self, other: Wait, holder: Wait) -> bool:
-        """Return whether a need goes before the holder of a future booking.
+        """Return whether `other` may overtake `holder`, which has a future booking.
 
-        `other` goes first if it could preempt the holder's unit as soon as the unit started, or if
-        past usage ranks `other` higher.
+        `other` goes first if it could preempt `holder`'s tasks as soon as they started, or if past
+        usage ranks `other` higher.
         """
         policy = self._policy
         if not (self.verdicts[other].left and policy.agents_for(other) & policy.agents_for(holder)):
@@ -220,9 +225,11 @@ class Pass:
     def _has_used_less(self, other: Wait, holder: Wait) -> bool:
         """Return whether lower past usage lets `other` overtake the booking of `holder`.
 
-        The unit of `other` must be at least as large as the booked unit. A booking is made while
-        the resources are in use, when their current user ranks last. Without this rule, that user
-        would never get the resources twice in a row, however low its past usage.
+        The task or gang of `other` must be at least as large as the booked one.
+
+        A booking is made while the resources are still in use, so their current user ranks last at
+        that moment. Without this rule, that user could never get the resources twice in a row, even
+        with the lowest past usage.
         """
         policy = self._policy
         if not policy.roster.past or self._is_starving(holder):
@@ -237,10 +244,10 @@ class Pass:
         return max(wait.since_s, wait.served_s) <= self.model.now_s - patience_s
 
     def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
-        """Serve the items in fair-share order, one unit at a time.
+        """Serve the items in fair-share order, one task or gang at a time.
 
-        If `defers` is set, needs that fit but exceed their share are returned instead of served. If
-        they started now, a need within its share could preempt them straight away.
+        If `defers` is set, requests that fit but exceed their fair share are returned unserved. If
+        their tasks started now, work within its fair share could preempt them straight away.
         """
         order, deferred = Order(self._policy, items), list[Wait]()
         while (item := order.first()) is not None:
@@ -265,12 +272,12 @@ class Pass:
     # --- One need --------------------------------------------------------------------------------
 
     def _confirm(self, wait: Wait) -> None:
-        """Book the resources preempted for a need, if the need still wants and may have them."""
+        """Rebook the resources preempted for `wait`, if they are still wanted and allowed."""
         model, verdict = self.model, self.verdicts[wait]
         count = wait.count if wait.need.gang else wait.paid
         mark, first = model.mark(), len(model.bookings)
-        # Prefer resources that have become free elsewhere, which spares the victims. Skip the
-        # agents that another unit has booked.
+        # Prefer resources that have become free elsewhere, so that the victims can keep running.
+        # Skip the agents that are booked for other work.
         booked = self._booked_agents().difference(wait.agents)
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
@@ -292,8 +299,8 @@ class Pass:
     ) -> int:
         """Place up to `count` tasks or, if nothing is free, preempt for up to `preempt_count`.
 
-        A gang is served whole. Returns the number of tasks that have found room. If no task has,
-        the need is blocked, unless the search was restricted to some `pools`.
+        A gang is placed entirely or not at all. Returns the number of tasks placed. If none was
+        placed, `wait` is marked as blocked, unless the search covered only the given `pools`.
         """
         model, verdict, is_gang = self.model, self.verdicts[wait], wait.need.gang
         mark, first = model.mark(), len(model.bookings)
@@ -320,8 +327,8 @@ class Pass:
             model.undo(mark)
             model.on_failure(wait.contender.framework_id, error)
             return 0
-        # Keep `is_entitled` only if tasks were preempted. A unit placed on free resources is not
-        # owed anything.
+        # `is_entitled` means that the framework is still owed resources. That holds while victims
+        # are exiting, but not after a placement on free resources.
         verdict.is_entitled &= bool(verdict.victims)
         is_chance = self._policy.ranking.by_chance and not is_entitled
         self._record(wait, model.bookings[first:], is_firm=is_firm, is_chance=is_chance)
@@ -339,19 +346,20 @@ class Pass:
                 self.unbound.add(booking)
 
     def _is_wanted(self, booking: Booking) -> bool:
-        """Return whether a framework without needs that ranks higher could be offered the agent."""
+        """Return whether a higher-ranked framework in `_earlier` could take these resources."""
         model = self.model
         if not self._earlier or booking.is_backfill or self._policy.is_assured(booking.owner):
             return False
         site, mark = model.site(booking.agent_id), model.mark()
-        # The booking itself must not use up a limit that the other framework shares.
+        # Remove the booking's own charge during the test. If both frameworks share a role limit,
+        # that charge could make the other framework appear blocked.
         model.charge(booking.wait, site, scaled(booking.kept, -1))
         is_wanted = any(self._would_take(other, site) for other in self._earlier[:_MAX_EARLIER])
         model.undo(mark)
         return is_wanted
 
     def _is_allowed_unbound(self, booking: Booking) -> bool:
-        """Return whether later bookings have left enough of the limits for a placement."""
+        """Return whether a non-binding placement still fits the limits after later bookings."""
         model = self.model
         site, mark = model.site(booking.agent_id), model.mark()
         model.charge(booking.wait, site, scaled(booking.kept, -1))
@@ -371,11 +379,12 @@ class Pass:
             return False
 
     def _block(self, wait: Wait, verdict: Verdict) -> None:
-        """Record why a need's next unit waits, and book its start if no earlier unit has."""
+        """Record why `wait` is blocked, and try to book a start for its next task or gang."""
         site = verdict.obstacle_at
         verdict.obstacle = "nothing-free"
         if site is not None:
-            # If the agent has no obstacle, the framework must have declined its resources.
+            # If nothing else blocks the task on this agent, the framework must have declined an
+            # offer there.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:

@@ -1,8 +1,9 @@
-"""Pause batch work, so that short work can borrow its CPUs instead of waiting or killing it.
+"""Pause batch tasks, so that short tasks can borrow their CPUs instead of waiting or preempting.
 
-Each pass starts as if all paused units ran again. It then keeps as many of them paused as the tasks
-on their CPUs require, and pauses more for the short needs that it serves. A paused unit thus has
-the first claim on any CPU of its agent, and resumes in the first pass that does not need it paused.
+Each scheduling pass starts by assuming that all paused tasks resume. The pass keeps just enough of
+them paused to cover the CPUs that are still borrowed, and pauses more for new short tasks. As a
+result, a paused task gets any free CPU on its agent before other work does, and resumes as soon as
+possible.
 """
 
 from __future__ import annotations
@@ -28,16 +29,17 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Pause
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 
-# A pause lasts at least this much longer than the borrower's time limit, to allow for startup and
-# exit. The pause lease uses twice the margin, so that not every pass has to renew the lease.
+# A pause outlasts the borrowing task's time limit by at least this margin, to allow for startup and
+# exit. Pauses are requested with twice the margin, so that not every scheduling pass has to extend
+# them.
 _MARGIN_S: Final = 90.0
-# The number of agents that one search samples in a large cluster, and the maximum number of samples
-# per pass.
+# In a large cluster, a search for tasks to pause samples _SAMPLE_SIZE agents. One scheduling pass
+# takes at most _MAX_SAMPLES samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
 
-# The cost of pausing some units, compared in order: whether a new pause is needed, GPUs left idle,
-# CPUs left idle, and the fraction of lifetime spent paused.
+# The cost of pausing some tasks. The fields are compared in order: whether a new pause is needed,
+# GPUs left idle, CPUs left idle, and the fraction of their lifetime that the tasks spent paused.
 _Price: TypeAlias = tuple[int, int, int, float]
 
 
@@ -47,16 +49,19 @@ class _Borrower(NamedTuple):
 
 
 def _is_changing_hands(wait: Wait, site: Site) -> bool:
-    """Return whether a paused unit would resume on CPUs that are owed to other work."""
+    """Return whether an agent has exiting tasks, or is booked for another preemption or gang.
+
+    A task paused on such an agent would resume on CPUs that are meant for that other work.
+    """
     others = (each.wait for each in site.placed if each.wait is not wait)
     return bool(site.stopped) or any(each.paid or each.need.gang for each in others)
 
 
 class Pauser:
-    """The pauses of one pass.
+    """The part of a scheduling pass that chooses which tasks to pause and resume.
 
     Attributes:
-        wake_s: When to check again whether a unit has become pausable, which no event reports.
+        wake_s: When to check again whether a task has become pausable, which no event reports.
     """
 
     def __init__(self, model: Model, vacancies: Vacancies, *, is_enabled: bool) -> None:
@@ -64,18 +69,18 @@ class Pauser:
         self._model = model
         self._vacancies = vacancies
         self._is_enabled = is_enabled and not model.policy.is_paused
-        # The units that were paused, wholly or in part, when the pass began.
+        # The tasks and gangs that were at least partly paused when the scheduling pass began.
         self._before: list[Unit] = []
         self._samples: dict[Mask, list[str]] = {}
-        # By role and user, the lowest rank of a pausable task in the samples.
+        # By (role, user), the lowest `Rank` of any pausable task on the sampled agents.
         self._lowest: dict[tuple[str, str], Rank] = {}
 
     def begin(self) -> None:
-        """Keep a unit paused if other tasks still use its CPUs."""
+        """Keep tasks paused while other tasks still use their CPUs."""
         self._before = loans.keep_paused(self._model)
 
     def can_lend_later(self, wait: Wait, count: int, pools: Sequence[Pool]) -> bool:
-        """Return whether only a preemption in progress keeps `count` tasks from borrowing."""
+        """Return whether `count` tasks could borrow CPUs once the current preemptions finish."""
         model, mark = self._model, self._model.mark()
         if not (wait.is_short and (model.stopped or any(b.wait.paid for b in model.bookings))):
             return False
@@ -84,7 +89,7 @@ class Pauser:
         return placed == count
 
     def lend(self, wait: Wait, count: int, pools: Sequence[Pool], *, is_later: bool = False) -> int:
-        """Place up to `count` tasks of a short need on the CPUs of paused units.
+        """Place up to `count` short tasks on the CPUs of paused tasks. Return the number placed.
 
         If `is_later`, assume that the preemptions in progress are complete.
         """
@@ -116,9 +121,9 @@ class Pauser:
         return placed
 
     def limit_to_borrow_s(self, wait: Wait, fits: Callable[[Wait], bool]) -> float:
-        """Return a shorter time limit that would let a need borrow CPUs now, or 0 if none would.
+        """Return a shorter time limit that would let `wait` borrow CPUs now, or 0 if none would.
 
-        `fits` tells whether a need has room on free resources.
+        `fits` tests whether the tasks of a `Wait` fit on free resources.
         """
         model, own_s = self._model, wait.need.max_task_s or math.inf
         starts = (w.start_s for agent in model.policy.reach.with_windows for w in agent.windows)
@@ -126,8 +131,8 @@ class Pauser:
         limits = {each for each in gaps if 2 <= each < min(own_s, MAX_PAUSING_LIMIT_S)}
         limits |= set() if wait.is_short else {MAX_PAUSING_LIMIT_S}
         for limit_s in (max(limits), min(limits)) if limits and not wait.need.service else ():
-            # Subtract a millisecond, so that rounding cannot put the task's end after the window's
-            # start.
+            # Subtract a millisecond, so that rounding cannot make the task overlap the advance
+            # reservation or maintenance.
             limited = replace(wait, need=replace(wait.need, max_task_s=limit_s - 1e-3))
             if fits(limited):
                 break
@@ -148,7 +153,7 @@ class Pauser:
         return False
 
     def changes(self) -> Iterator[Pause]:
-        """Yield the tasks to resume, and those whose pause is to begin or to last longer."""
+        """Yield a `Pause` for each task to resume, to pause, or to keep paused for longer."""
         model, borrowers = self._model, dict[str, list[_Borrower]]()
         for unit in (each for each in self._before if each not in model.paused):
             for task in (each for each in unit.tasks if each.paused_since_s is not None):
@@ -170,7 +175,7 @@ class Pauser:
                 yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
 
     def _running_borrowers(self, unit: Unit) -> Iterator[_Borrower]:
-        """Yield the short tasks that may depend on this unit's CPUs once another unit resumes."""
+        """Yield the short tasks that may rely on `unit`'s CPUs once other paused tasks resume."""
         model = self._model
         agent_ids = {task.agent_id for task in unit.tasks}
         resuming = (each for each in self._before if each not in model.paused)
@@ -183,7 +188,7 @@ class Pauser:
     # --- Agents ----------------------------------------------------------------------------------
 
     def _sample(self, wait: Wait, pools: Sequence[Pool]) -> list[str]:
-        """Return agents that a need can use and that have pausable tasks."""
+        """Return a sample of the agents that have pausable tasks and could run `wait`'s tasks."""
         model, reach = self._model, self._model.policy.reach
         mask = model.policy.agents_for(wait) & (sum(each.agents for each in pools) or -1)
         if mask in self._samples:
@@ -201,7 +206,8 @@ class Pauser:
     def _lacks_only_cpus(self, wait: Wait, site: Site) -> bool:
         """Return whether a task lacks only CPUs on an agent, and borrowing delays no booking.
 
-        A paused unit takes any CPU that is free on its agent, even one meant for other work.
+        Borrowing can delay a booking, because a paused task resumes on the first CPUs that become
+        free, even if they were booked for other work.
         """
         model, future = self._model, site.future
         is_late = future is not None and model.ends_s(wait) > future.start_s
@@ -215,7 +221,7 @@ class Pauser:
     def _cheapest_on(
         self, wait: Wait, site: Site, *, is_within: bool
     ) -> tuple[_Price, list[Unit]] | None:
-        """Return the units to pause on an agent so that one more task fits, or None."""
+        """Return the cost and the tasks to pause to fit one more task on an agent, or None."""
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
         lacking = unpaused = self._lacking(wait, site)[1]
         lenders = (each for each in model.units.on(agent_id) if each in model.paused)
@@ -227,8 +233,8 @@ class Pauser:
         picked: list[Unit] = []
         for unit in units:
             if lacking > 0 and may_pause(model, wait, unit, site.pool, is_within=is_within):
-                # Record the pause now: it lowers the owner's usage, which the next `may_pause`
-                # checks.
+                # Record the pause now, because it lowers the paused user's usage. The next call of
+                # `may_pause` must see the lower usage.
                 model.pause(unit, lends=True)
                 picked.append(unit)
                 lacking -= cpus_of(unit.on(agent_id))
@@ -239,13 +245,14 @@ class Pauser:
         self._borrow(wait, site, picked)
         obstacle, idle = model.obstacle(wait, site), site.loan
         if obstacle == "quota" and model.stopped:
-            # Until they exit, victims and their claimants both count against the headroom.
+            # Until preempted tasks exit, both they and their replacements count against quota.
+            # Check again as if the preempted tasks had exited.
             obstacle = model.obstacle(wait, site, coming=True)
         model.undo(mark)
         return None if obstacle else (self._price(picked, idle), picked)
 
     def _lacking(self, wait: Wait, site: Site) -> tuple[int, int]:
-        """Return how many CPUs a task must borrow on an agent, and how many must yet be paused.
+        """Return the CPUs that a task must borrow, and how many of those require new pauses.
 
         CPUs that are free but kept for a guarantee do not count as available.
         """
@@ -278,9 +285,9 @@ class Pauser:
         return not self._delays_a_start(unit, model.ends_s(wait))
 
     def _delays_a_start(self, unit: Unit, work_ends_s: float) -> bool:
-        """Return whether lending to some work could push a unit's end past a booked start."""
+        """Return whether a pause until `work_ends_s` could make `unit` overrun a booked start."""
         model = self._model
-        # The end of a paused task already allows for the rest of its lease.
+        # A paused task's end time already includes its current pause, so count only the extension.
         since_s = unit.first.resumes_s if unit.is_paused else model.now_s
         delay_s = max(0.0, work_ends_s + 2 * _MARGIN_S - since_s)
         for task in unit.tasks:
@@ -293,18 +300,18 @@ class Pauser:
         return False
 
     def _retry_s(self, unit: Unit) -> float:
-        """Return when a running unit that cannot be paused now may have become pausable."""
+        """Return when to check again whether a running task or gang has become pausable."""
         now_s, labels = self._model.now_s, unit.first.unit
         if unit.has_paused_tasks or labels.service or not labels.pausable:
             return math.inf
         if not loans.is_within_bound(unit, now_s):
             return unit.since_s + unit.paused_s(now_s) / loans.MAX_PAUSED_PART + 1.0
-        # The unit is probably still starting. Back off, in case its agent cannot pause tasks at
-        # all.
+        # The task is probably still starting. Retry with backoff, in case its agent cannot pause
+        # tasks at all.
         return now_s + max(1.0, (now_s - unit.since_s) / 4)
 
     def _price(self, units: Sequence[Unit], surplus: int) -> _Price:
-        """Return the cost of pausing units that free `surplus` more CPUs than the agent needs."""
+        """Return the cost of pausing `units`, which leaves `surplus` CPUs idle on the agent."""
         gpus = sum(task.resources.scalars.get("gpus", 0) for u in units for task in u.tasks)
         remote = sum(cpus_of(u.tasks) - cpus_of(u.on(u.first.agent_id)) for u in units)
         new = any(not unit.is_paused for unit in units)

@@ -20,25 +20,26 @@ from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.resources import Resources
 
-# The agents with room are compared in batches of this size.
+# Best fit compares candidate agents in batches of this size, instead of sorting all agents.
 _BATCH_SIZE: Final = 128
 
 
 class Placer:
-    """Best-fit placement for one pass."""
+    """Best-fit placement of tasks on free resources, for one scheduling pass."""
 
     def __init__(self, model: Model, vacancies: Vacancies) -> None:
         self._model = model
         self._vacancies = vacancies
-        # For each need, where the search resumes: the current agent and the agents not yet tried.
+        # Where the search resumes for each `Wait`: the current agent, and the agents not yet tried.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
-        # By task size: the agents that this pass has filled, and those that may still have room.
+        # By task size, `_full` has the agents on which no more such tasks fit. `_vacant` has the
+        # agents on which one may still fit.
         self._full: dict[Resources, set[str]] = {}
         self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
         self._windows_ahead: dict[str, set[str]] = {}
 
     def fits(self, wait: Wait, count: int = 1, avoid: Collection[str] = ()) -> bool:
-        """Return whether a gang, or `count` tasks of another need, could be placed now."""
+        """Return whether `count` tasks of `wait`, or its whole gang, could be placed now."""
         count = max(count, wait.together)
         if wait.together > 1 and not self.may_fit(wait):
             return False
@@ -64,7 +65,7 @@ class Placer:
     def seats_by_value(
         self, wait: Wait, pools: Sequence[Pool], avoid: Collection[str] = ()
     ) -> Counter[str | None]:
-        """Count the tasks of a gang that have room, by the value of the gang's attribute."""
+        """Count the gang's tasks that fit now, per value of its `same` attribute (e.g. rack)."""
         model, seats = self._model, Counter[str | None]()
         for agent_id in filter(model.has_agent, self._agent_ids(wait, pools, set(avoid))):
             site = model.site(agent_id)
@@ -80,9 +81,9 @@ class Placer:
         pools: Sequence[Pool] = (),
         avoid: Collection[str] = (),
     ) -> int:
-        """Place up to `count` tasks and return their number. Note obstacles in `verdict`.
+        """Place up to `count` tasks and return their number. Record obstacles in `verdict`.
 
-        The search covers `pools`, or all pools if there are none, without the agents in `avoid`.
+        The search skips the agents in `avoid`. If `pools` is empty, all agent pools are searched.
         """
         model, placed = self._model, 0
         # A gang's placements may be undone, so its search always starts from the first agent.
@@ -127,7 +128,7 @@ class Placer:
     def _agent_ids(
         self, wait: Wait, pools: Sequence[Pool], seen: set[str], *, is_sorted: bool = False
     ) -> Iterator[str]:
-        """Yield the agents that may have room for a need, those of its last bookings first."""
+        """Yield the agents that may fit a task of `wait`, with previously booked agents first."""
         policy, size = self._model.policy, wait.need.resources
         full = self._full.setdefault(size, set())
         masks = policy.agents_for(wait), policy.reach.surplus_for(wait.contender, wait.need)
@@ -146,8 +147,8 @@ class Placer:
 
     def _best_first(self, wait: Wait, agent_ids: Iterator[str]) -> Iterator[str]:
         model, role = self._model, wait.contender.role
-        # Try agents with future windows last, because a task without a time limit may still be
-        # running when the window starts.
+        # Try agents with upcoming maintenance or advance reservations last, because a task without
+        # a time limit may still be running when that period starts.
         risky = set() if wait.need.max_task_s else self._agents_with_windows_ahead(role)
 
         def fit(agent_id: str) -> tuple[int, ...]:
@@ -169,7 +170,10 @@ class Placer:
         return self._windows_ahead[role]
 
     def _find_vacant(self, size: Resources, agents: Mask) -> Iterator[str]:
-        """Yield the agents that had room when the pass began, and cache the list once complete."""
+        """Yield the agents on which `size` fit when the scheduling pass began.
+
+        The list is cached if the caller consumes all of it.
+        """
         policy, found = self._model.policy, []
         for agent_id in self._vacancies.with_room(policy.view, policy.reach, size, agents):
             found.append(agent_id)

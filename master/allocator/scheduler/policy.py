@@ -1,4 +1,7 @@
-"""What a pass needs to know about the operator's rules. A resource plan overrides these methods."""
+"""Present role weights, guarantees and limits to a scheduling pass.
+
+Under a resource plan, `PlanPolicy` overrides the methods of `Policy`.
+"""
 
 from __future__ import annotations
 
@@ -33,15 +36,15 @@ class FrameworkRole(Protocol):
 
 
 class Cause(Enum):
-    """Why a waiting need may preempt a task."""
+    """The reason why waiting work may preempt a running task."""
 
     GUARANTEE = auto()
     SHARE = auto()
-    # The allocator ranks the need's role or framework higher.
+    # The waiting role or framework has a higher priority than the victim's.
     PRIORITY = auto()
-    # The task is the same user's, and has a lower rank or is preemptible.
+    # The victim belongs to the same user, and either ranks lower or is preemptible.
     OWN_WORK = auto()
-    # The task is on resources that an advance reservation has booked for the need's role.
+    # The victim uses resources that an advance reservation holds for the waiting role.
     RESERVATION = auto()
 
 
@@ -55,7 +58,7 @@ _WHY = {
 
 
 class Pool(NamedTuple):
-    """A set of agents that is divided as a whole: the cluster, or one group of a plan."""
+    """A set of agents with its own fair shares: the cluster, or one group of a resource plan."""
 
     name: str
     agents: Mask
@@ -79,21 +82,22 @@ class Terms(NamedTuple):
 
 @dataclass(slots=True)
 class Spent:
-    """The amount that a pass preempts, in newly chosen tasks and in fractions of the cluster."""
+    """How much a scheduling pass has preempted, as a task count and as fractions of the cluster."""
 
     new_tasks: int = 0
     new_fraction: float = 0.0
-    # The fraction preempted for fair shares, including tasks that got notice in earlier passes.
+    # The fraction of the cluster that is being preempted for fair shares. This includes victims
+    # chosen in earlier scheduling passes.
     fraction_for_shares: float = 0.0
 
 
 class Ranking(NamedTuple):
-    """How an allocator differs from `drf`.
+    """How an allocator's order of frameworks differs from that of the default `drf` allocator.
 
     Attributes:
-        outranks: Whether one framework has a higher priority than another.
-        by_priority: Whether the priorities of roles and frameworks come before their usage.
-        by_chance: Whether a lottery, and not the pass, assigns what is beyond a share.
+        outranks: Tests whether one framework has a higher priority than another.
+        by_priority: Whether roles and frameworks are ordered by priority first, and then by usage.
+        by_chance: Whether a lottery assigns the resources beyond the fair shares.
     """
 
     outranks: Callable[[FrameworkRole, FrameworkRole], bool]
@@ -102,14 +106,15 @@ class Ranking(NamedTuple):
 
 
 class Policy:
-    """Role policies: weights, guarantees and limits over one pool. Valid for one pass.
+    """The role weights, guarantees and limits of the whole cluster, for one scheduling pass.
 
     Attributes:
-        waits: The waits that could ever start. No others count as demand.
-        impossible: The other waits.
-        is_paused: Whether nothing may be preempted for now.
+        waits: The waiting requests that could start on an empty cluster. Only these count as
+            demand.
+        impossible: The waiting requests that could never start.
+        is_paused: Whether preemption is suspended.
         is_hurried: Whether `Terms.is_prompt` is set for some role.
-        reclaims_first: Whether an owner reclaims its own resources before it uses other pools.
+        reclaims_first: Whether a plan's consumer reclaims what it owns before it uses other pools.
     """
 
     is_paused = is_hurried = reclaims_first = False
@@ -157,7 +162,7 @@ class Policy:
         return waiting_wants(self.waits, self.reach, agents, allowed)
 
     def could_start(self, wait: Wait) -> bool:
-        """Return whether a need's next unit could start if the cluster were empty."""
+        """Return whether the next task or gang of `wait` could start on an empty cluster."""
         if not self.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
             return False
         role = wait.contender.role
@@ -167,9 +172,10 @@ class Policy:
         return all(wait.together * m <= most.get(n, math.inf) for n, m in wait.size.items())
 
     def _ceiling(self, role: str) -> Quantities:
-        """Return the most that a role's limits and other roles' guarantees ever allow it."""
+        """Return the most that a role could ever hold, given its limits and others' guarantees."""
         most: dict[str, int] = {}
-        # Guarantees of others do not apply to a role's own agents and reservations.
+        # Other roles' guarantees do not restrict dedicated agents or reserved resources. Subtract
+        # those guarantees only if the role can have neither.
         has_own = self.reach.reservations or any(is_under(role, each) for each in self._reserved)
         if self._guaranteed and not (has_own or self.reach.has_reserved):
             most = dict(self.view.cluster_total())
@@ -184,7 +190,7 @@ class Policy:
         return most
 
     def is_assured(self, contender: Contender) -> bool:
-        """Return whether a user would be within its share even if all demand were unlimited."""
+        """Return whether a user stays within its fair share even if all demand is unlimited."""
         held = self.pools[0].shares.path(*contender.pair)[-2].held
         return covers(self._least_shares.path(*contender.pair)[-2].share, held)
 
@@ -193,15 +199,15 @@ class Policy:
         return least_shares(self.options, self.roster, self.view, self.reach)
 
     def why_never(self, wait: Wait) -> str:
-        """Explain why a unit that fits the agents and its role's limits fails `could_start`."""
+        """Explain why work can never start, although it fits the agents and its role's limits."""
         return "the guarantees of other roles leave too little for it (quota)"
 
     def why_held_back(self, wait: Wait) -> str:
-        """Name the operator's setting that keeps a need within its share from preempting."""
+        """Name the setting that keeps `wait` from preempting although it is within its share."""
         return ""
 
     def agents_for(self, wait: Wait) -> Mask:
-        """Return the agents that could run a task of a need if they were empty."""
+        """Return the agents that, if empty, could run a task of `wait`."""
         mask = self._masks.get(wait)
         if mask is None:
             mask = self._masks[wait] = self.reach.of_need(wait.contender, wait.need)
@@ -211,22 +217,22 @@ class Policy:
         return self.pools[0]
 
     def pools_for(self, contender: Contender) -> Sequence[Pool]:
-        """Return the pools in the order in which a framework's work should fill them."""
+        """Return the agent pools in the order in which a framework's tasks should fill them."""
         return self.pools
 
     def position(self, node: Node) -> tuple[float, ...]:
-        """Return a key by which the sibling that is furthest below its share sorts first."""
+        """Return a sort key that puts the share-tree node furthest below its fair share first."""
         return -node.priority if self.ranking.by_priority else 0, self.pools[0].shares.usage(node)
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
-        """Return when tasks may be preempted for a need that has had a claim since `since_s`."""
+        """Return when `wait` may begin to preempt, if it has been eligible since `since_s`."""
         return since_s + self.options.revocation_patience_s
 
     def may_take_share(self, pool: Pool, wait: Wait, victim: Node, *, rounds_up: bool) -> bool:
-        """Return whether a need may preempt the tasks below a rival node for its share.
+        """Return whether `wait` may preempt tasks under the node `victim` to get its fair share.
 
-        With `rounds_up`, the need's share covers only a part of a task, and the rival keeps its
-        whole share.
+        `rounds_up` means that the waiting user's share covers only part of a task, and that
+        `victim` would keep its whole share.
         """
         return True
 
@@ -234,11 +240,11 @@ class Policy:
         return _DEFAULT_TERMS
 
     def is_enough(self, spent: Spent, *, is_guaranteed: bool) -> bool:
-        """Return whether the round has preempted as much as the operator allows."""
+        """Return whether this preemption round has reached the configured rate limit."""
         return spent.new_fraction >= self.options.revocation_cap - 1e-9
 
     def reason(self, pool: Pool, claimant: Contender, victim_role: str, cause: Cause) -> str:
-        """Build the message for a victim's framework."""
+        """Build the message that tells a framework why its task is being preempted."""
         return f"for framework {claimant.name!r} ({claimant.framework_id}), {_WHY[cause]}"
 
 
@@ -246,7 +252,7 @@ _DEFAULT_TERMS = Terms()
 
 
 def holdings_of(roster: Roster, view: ClusterView) -> dict[Contender, Quantities]:
-    """Return what each framework's tasks and executors hold, leaving out those with nothing."""
+    """Return the resources of each framework's tasks and executors, omitting idle frameworks."""
     found = {}
     for one in roster.all_contenders():
         with suppress(Exception):  # The allocation cycle reports unreadable records.
@@ -313,7 +319,7 @@ def least_shares(
 
 
 def guarantees_by_framework(shares: ShareTree) -> dict[str, dict[str, int]]:
-    """Sum the shares of each framework over its roles, leaving out those that have none."""
+    """Sum each framework's fair shares over its roles, omitting frameworks without a share."""
     found: dict[str, dict[str, int]] = {}
     for key, node in shares.nodes.items():
         if key.kind == "framework":
@@ -333,7 +339,7 @@ class Guarantees:
         self._known: dict[str, dict[str, int]] = {}
 
     def forget(self) -> None:
-        """Discard the result, because a framework or a role's policy has changed."""
+        """Invalidate the cache. Call this when a framework or a role's policy changes."""
         self._inputs = None
 
     def get(self, view: ClusterView, reach: Reach) -> Mapping[str, Mapping[str, int]]:

@@ -1,4 +1,4 @@
-"""Decide for which needs, and on which agents, a pass searches for victims."""
+"""Decide for which waiting tasks, and on which agents, to search for tasks to preempt."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from master.allocator.scheduler.victims import Budget, Search
 from master.allocator.scheduler.waits import Wait
 from mesos_py.victims import VictimPolicy
 
-# The number of agents that one search samples in a large cluster, and the maximum number of samples
-# per pass.
+# In a large cluster, a search for victims samples _SAMPLE_SIZE agents. One scheduling pass takes at
+# most _MAX_SAMPLES samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
-# The obstacles that expire by themselves, the shorter delay first.
+# The reasons for refusing a preemption that expire with time. The shorter delay is listed first.
 _DELAYS: Final = ("early", "protected")
 
 
 class Preemption(NamedTuple):
-    """The settings for preemption in one pass.
+    """The preemption settings for one scheduling pass.
 
     Attributes:
-        victim_policy: None if revocation is off.
-        is_round: Whether new victims may be chosen, or only earlier ones confirmed.
-        exempt: The frameworks and roles whose transactions are preempting tasks themselves.
+        victim_policy: The cost function for victims, or None if preemption is disabled.
+        is_round: Whether new victims may be chosen. If false, earlier victims are only confirmed.
+        exempt: The (framework ID, role) pairs whose transactions are preempting tasks themselves.
         is_thorough: Whether to examine protected tasks too, to explain why they are spared.
     """
 
@@ -44,10 +44,10 @@ class Preemption(NamedTuple):
 
 
 class Preemptor:
-    """The preemptions of one pass.
+    """The part of a scheduling pass that chooses which tasks to preempt.
 
     Attributes:
-        wake_s: When time alone will allow a preemption that was refused.
+        wake_s: The earliest time at which a delay that prevented a preemption expires.
     """
 
     def __init__(self, model: Model, vacancies: Vacancies, settings: Preemption) -> None:
@@ -55,14 +55,15 @@ class Preemptor:
         self.is_round = settings.is_round and not model.policy.is_paused
         self.budget = Budget()
         self.wake_s = math.inf
-        # Trials for `explain` must not use up the searches of later needs.
+        # Trial searches for `explain` have their own budget, so that they cannot use up the real
+        # searches of work later in the queue.
         self._trial_budget = Budget()
         self._model = model
         self._vacancies = vacancies
         self._surveys: dict[tuple[Mask, int], Survey] = {}
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
-        """Reselect the victims already under notice for a need. Return how many tasks fit."""
+        """Reselect the victims already being preempted for `wait`. Return how many tasks fit."""
         claim = Claim(self._model, wait, None, is_round=False)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
@@ -101,7 +102,7 @@ class Preemptor:
         return placed
 
     def is_hopeless(self, wait: Wait, verdict: Verdict) -> bool:
-        """Return whether the need has no right to preempt, so `preempt` would skip its search."""
+        """Return whether `wait` has no right to preempt, so `preempt` would skip its search."""
         if wait.paid or not self.is_round or self.settings.is_thorough:
             return False
         mask = self._model.policy.agents_for(wait)
@@ -115,8 +116,8 @@ class Preemptor:
             return 0
         sites = model.sites_for(wait, dict.fromkeys(agent_ids))
         if wait.is_short and not (verdict.is_guaranteed or wait.paid):
-            # Skip agents with borrowed CPUs. A victim's CPUs would first repay the paused tasks,
-            # and this short need can borrow CPUs there within minutes anyway.
+            # Skip agents with borrowed CPUs. A victim's CPUs would go to the paused tasks first,
+            # and the waiting short task can borrow CPUs there within minutes anyway.
             sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)
         sites = [s for s in sites if not model.is_declined(wait, s)]
@@ -132,10 +133,11 @@ class Preemptor:
     def _drop_false_delays(
         self, wait: Wait, verdict: Verdict, claim: Claim, sites: Sequence[Site], count: int
     ) -> None:
-        """Remove each delay from a claim's obstacles if the unit would still be blocked after it.
+        """Remove each delay from `claim.obstacles` if the work would stay blocked after the delay.
 
-        A claim records a delay as soon as one task is too early to preempt. The unit may need more
-        victims than their owner can lose, so the search is repeated as if the delay were over.
+        A `Claim` records a delay as soon as one task cannot be preempted yet. Waiting may not help,
+        because the work may need more victims than their user can be made to lose. To find out, the
+        search is repeated as if the delay were over.
         """
         model, budget, victim_policy = self._model, self._trial_budget, self.settings.victim_policy
         for number, delay in enumerate(_DELAYS, start=1):
@@ -151,10 +153,11 @@ class Preemptor:
             claim.obstacles |= trial.obstacles
 
     def _promising(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
-        """Return the agents worth searching for victims, after testing one task of each kind.
+        """Return the agents worth searching for victims.
 
-        If no kind of task may be preempted, only the agents with exiting tasks are returned. That
-        is the usual case on a full cluster, where testing every task would be slow.
+        Testing every running task would be slow, so one example from each set of similar tasks is
+        tested. If no example may be preempted, as is usual on a full cluster, only the agents with
+        exiting tasks are returned.
         """
         model, agent_ids = self._model, self._agents(wait, verdict, mask)
         survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together)) if agent_ids else None
@@ -171,7 +174,7 @@ class Preemptor:
         return [*survey.with_ending_work, *freed]
 
     def _agents(self, wait: Wait, verdict: Verdict, mask: Mask) -> Sequence[str]:
-        """Return the agents on which a need may have the right to preempt something."""
+        """Return the agents on which `wait` may have the right to preempt a task."""
         model, policy = self._model, self._model.policy
         survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together))
         if survey is None:
@@ -195,7 +198,7 @@ class Preemptor:
         return [*survey.with_cheap_work, *freed]
 
     def _survey(self, mask: Mask, size: int) -> Survey | None:
-        """Summarize the tasks on a sample of agents, or return None if no samples are left."""
+        """Summarize the tasks on a sample of agents, or return None after _MAX_SAMPLES samples."""
         model = self._model
         if (mask, size) not in self._surveys:
             if len(self._surveys) >= _MAX_SAMPLES and mask.bit_count() > size:

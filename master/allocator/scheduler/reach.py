@@ -1,4 +1,4 @@
-"""An index of the agents on which each need can run, and of their capacity."""
+"""Index the agents on which each framework's tasks can run, and the capacity of those agents."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from mesos_py.policy import ancestors
 
 K = TypeVar("K")
 V = TypeVar("V")
-# A set of agents, with one bit per position in the index.
+# A set of agents as a bitmask. Bit N stands for the agent at position N in `Reach`.
 Mask: TypeAlias = int
 
-# A framework with more needs than this is assumed to be able to use every agent that it may be
-# offered.
+# `of_needs` examines at most this many `Need` declarations. A framework with more is assumed to be
+# able to use every agent that it may be offered.
 _MAX_NEEDS: Final = 16
 _MAX_CACHED: Final = 1000
 _NO_RESERVATIONS: Final = Reservations({})
-# Stands for the owner of agents that are not dedicated to a role.
+# The placeholder role name for agents that are not dedicated to any role.
 _SHARED: Final = ""
-# Above _MAX_EXACT_AGENTS agents, the index may be out of date by _LAG_S per agent. This bounds the
-# time spent rebuilding the index.
+# Rebuilding the index is slow in a large cluster. Above _MAX_EXACT_AGENTS agents, rebuilds are at
+# least _LAG_S times the number of agents apart, so the index may be briefly out of date.
 _MAX_EXACT_AGENTS: Final = 500
 _LAG_S: Final = 0.0002
 
@@ -78,7 +78,7 @@ class Reach:
         return mask & self._of_role(contender.role) if self.reservations else mask
 
     def of_need(self, contender: Contender, need: Need, *, with_surplus: bool = False) -> Mask:
-        """Return the agents that pass `placement.can_host`."""
+        """Return the agents that, if empty, could run a task of `need`. See `can_host`."""
         mask, size = self.of_contender(contender, with_surplus=with_surplus), need.resources
         if need.same and not need.same_is_preferred:
             mask &= self.select(
@@ -97,13 +97,13 @@ class Reach:
         return mask
 
     def surplus_for(self, contender: Contender, need: Need) -> Mask:
-        """Return the agents with GPUs whose surplus a need without GPUs may use."""
+        """Return the GPU agents whose surplus CPUs and memory a task without GPUs may use."""
         if not (self._has_gpus and contender.uses_gpu_surplus) or "gpus" in need.resources.scalars:
             return 0
         return self.of_need(contender, need, with_surplus=True) & ~self.of_need(contender, need)
 
     def areas(self, attribute: str) -> Mapping[str, Mask]:
-        """Return the agents that have each value of an attribute."""
+        """Group the agents by their value of an attribute, such as their rack."""
         found = self._areas.get(attribute)
         if found is None:
             found = _remember(self._areas, attribute, {})
@@ -116,7 +116,7 @@ class Reach:
         return sum(1 << self._positions[agent.agent_id] for agent in agents)
 
     def of_needs(self, contender: Contender) -> Mask:
-        """Return the agents on which at least one of a framework's needs can run."""
+        """Return the agents that could run at least one of the tasks that a framework declared."""
         allowed, mask = self.of_contender(contender), 0
         for number, need in enumerate(contender.needs):
             if mask == allowed or number == _MAX_NEEDS:
@@ -143,7 +143,8 @@ class Reach:
     def rooms(self, contender: Contender, need: Need, mask: Mask) -> Mapping[str | None, int]:
         """Count the tasks that would fit on the agents in `mask` if the agents were empty.
 
-        The counts are keyed by the value of the need's required `same` attribute, or else by None.
+        If the tasks must share a value of the attribute `need.same`, there is one count per value.
+        Otherwise the only key is None.
         """
         same = "" if need.same_is_preferred else need.same
         owner = self.has_reserved and (contender.role, contender.refines)
@@ -171,7 +172,7 @@ class Reach:
         return self._bits.get(mask) or _remember(self._bits, mask, f"{mask:b}"[::-1])
 
     def capacity(self, mask: Mask) -> Quantities:
-        """Return the unreserved scalars of a set of agents."""
+        """Return the total unreserved scalar resources of the agents in `mask`."""
         found = self._capacities.get(mask)
         if found is None:
             amounts: dict[str, int] = {}
@@ -183,7 +184,8 @@ class Reach:
     def _of_role(self, role: str) -> Mask:
         """Return the shared agents and those dedicated to the role or to an ancestor."""
         if self._by_owner is None:
-            # One pass for all roles: a pass for each would be quadratic.
+            # Index all roles in one loop over the agents. A loop per role would take quadratic
+            # time.
             self._by_owner = {}
             for position, agent in enumerate(self._agents):
                 for owner in self.reservations.owners(agent) or (_SHARED,):
@@ -210,7 +212,7 @@ def _remember(cache: dict[K, V], key: K, value: V) -> V:
 
 
 class ReachIndex:
-    """The current `Reach`. Set `stale` when agents or the roles that own them change."""
+    """A cache of the current `Reach`. Set `stale` when agents or their dedicated roles change."""
 
     def __init__(
         self, agents: Mapping[str, AgentRow], roster: Roster, on_failure: OnFailure
@@ -223,7 +225,7 @@ class ReachIndex:
         self.stale = False
 
     def at(self, now_s: float) -> Reach:
-        """Return the snapshot, after rebuilding it if that is due."""
+        """Return the agent snapshot, first rebuilding a stale one if the rate limit allows."""
         size = len(self._agents)
         is_due = size <= _MAX_EXACT_AGENTS or now_s >= self._built_s + size * _LAG_S
         if self._reach is None or (self.stale and is_due):

@@ -1,4 +1,4 @@
-"""Describe a pass's verdict on a need: why it waits, until when, and what its user can do."""
+"""Explain to a user why tasks are waiting, when they will start, and what the user can do."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from mesos_py.resources.vector import milli_text
 
 
 def subject(wait: Wait) -> str:
-    """Name the waiting unit of a need."""
+    """Describe the waiting task or gang, for use as the subject of a message."""
     need = wait.need
     named = f" (need {need.name!r})" if need.name else ""
     if need.gang and wait.count > 1:
@@ -28,7 +28,10 @@ def subject(wait: Wait) -> str:
 
 
 def describe(done: Pass, wait: Wait) -> str:
-    """Return why a need waits, or "" if no agent could ever run it or it is about to start."""
+    """Return why the tasks of `wait` are waiting.
+
+    Returns "" if the tasks are about to start, or if no agent could ever run them.
+    """
     now_s, verdict = done.model.now_s, done.verdicts.get(wait)
     if wait.lapsed_until_s > now_s:
         left = format_duration(wait.lapsed_until_s - now_s)
@@ -56,7 +59,7 @@ def describe(done: Pass, wait: Wait) -> str:
 
 
 def _own_reservation(done: Pass, wait: Wait) -> str:
-    """Name the next advance reservation of the need's role on agents that the need can use."""
+    """Name the waiting role's next advance reservation on agents that could run its tasks."""
     policy, now_s = done.model.policy, done.model.now_s
     reach, mask = policy.reach, policy.agents_for(wait)
     found = (w for a in reach.with_windows if reach.has(mask, a.agent_id) for w in a.windows)
@@ -80,7 +83,7 @@ def _pausing_advice(verdict: Verdict) -> str:
 
 
 def _never(done: Pass, wait: Wait) -> str:
-    """Name the rule that denies a unit although the agents are large enough."""
+    """Name the rule that permanently blocks a task or gang, although it fits the agents."""
     policy = done.model.policy
     if not policy.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
         return ""
@@ -137,8 +140,8 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}
     held = {n: sum(user.held.get(n, 0) for user in users) for n in wait.size}
     wanted = {n: held[n] + wait.together * milli for n, milli in wait.size.items()}
-    # A share is capped by demand, so prefer to report the scarcest resource, whose share is
-    # meaningful.
+    # Prefer to report the scarcest resource. A fair share is capped by demand, so the share of a
+    # plentiful resource only repeats what the user asked for.
     scarcest = max(wait.size, key=lambda name: dominant({name: wait.size[name]}, capacity))
     exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
     name = next(exceeded, scarcest)

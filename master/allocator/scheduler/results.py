@@ -1,4 +1,4 @@
-"""Turn the result of a pass into a calendar, notices and outlooks."""
+"""Convert a scheduling pass's result to bookings, preemption notices and `Outlook` summaries."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from mesos_py.allocation import Outlook
 
 
 def calendar_of(done: Pass) -> Calendar:
-    """Merge the bookings of single tasks by need and agent, and find those that can be offered."""
+    """Merge the per-task bookings by `Wait` and agent, and mark those that can be offered now."""
     bookings = list(_bookings_of(done))
-    # If one task of a gang waits for victims, the whole gang waits. The same holds for a guessed
-    # need's tasks on one agent, because the real task may be larger than the guess.
+    # If one task of a gang waits for victims to exit, the whole gang waits. For inferred demand,
+    # all bookings on one agent also wait together, because the real task may be larger than
+    # inferred.
     late = {_together(each) for each in bookings if each.state is State.FREEING}
     merged: dict[tuple[Wait, str, State, bool], Booking] = {}
     for each in bookings:
@@ -45,9 +46,9 @@ def calendar_of(done: Pass) -> Calendar:
 
 
 def _bookings_of(done: Pass) -> Iterator[Booking]:
-    """Yield the bookings of a pass, marking those left to ordinary offers as OPEN.
+    """Yield a scheduling pass's bookings, marking those left to ordinary offers as OPEN.
 
-    An open booking withholds resources only from other frameworks with waiting needs.
+    An open booking withholds resources only from other frameworks that have declared waiting tasks.
     """
     waiting = {wait.contender for wait in done.verdicts if not wait.is_guess}
     for each in done.model.bookings:
@@ -62,15 +63,15 @@ def _together(booking: Booking) -> tuple[Wait, str]:
 
 
 def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
-    """Deduct each owner's offers from its bookings, and find which bookings can be offered."""
+    """Deduct each framework's outstanding offers from its bookings, and set `is_offerable`."""
     offered: dict[tuple[str, str], dict[str, int]] = {}
     for offer in done.model.site(agent_id).offers:
         add(offered.setdefault((offer.framework_id, offer.role), {}), offer.resources.scalars)
     free = done.model.policy.view.free(agent_id).unreserved.scalars
     for booking in (each for each in calendar.on(agent_id) if each.state is not State.OPEN):
         own = offered.get(booking.owner.pair)
-        # Do not deduct an offer without CPUs from a borrowing booking. The offer of the borrowed
-        # CPUs must be enough for whole tasks by itself.
+        # If the booking borrows paused tasks' CPUs, do not deduct an existing offer that has no
+        # CPUs. The borrowed CPUs go out in a separate offer, which must fit whole tasks by itself.
         if own and ("cpus" in own or not booking.is_borrowing):
             offered[booking.owner.pair] = subtract(own, booking.kept)
             booking.kept = subtract(booking.kept, own)
@@ -81,7 +82,7 @@ def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
 
 
 def notices_of(done: Pass) -> Iterator[Notice]:
-    """Yield a notice for each task that the pass has chosen to preempt."""
+    """Yield a preemption notice for each victim that the scheduling pass has chosen."""
     policy = done.model.policy
     for wait, verdict in done.verdicts.items():
         for unit, cause, _ in verdict.victims:
@@ -97,7 +98,7 @@ def notices_of(done: Pass) -> Iterator[Notice]:
 
 
 def offers_in_the_way(done: Pass, calendar: Calendar) -> Iterator[Notice]:
-    """Yield the offers to other frameworks that keep a booking from being offered.
+    """Yield the offers to rescind, because they hold resources booked for another framework.
 
     A framework gets `--revocation-patience` to answer an offer before it is rescinded.
     """
@@ -126,7 +127,7 @@ def offers_in_the_way(done: Pass, calendar: Calendar) -> Iterator[Notice]:
 
 
 def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
-    """Summarize the pass for the frameworks that place their own tasks."""
+    """Summarize a scheduling pass for each shared-state scheduler, by framework ID."""
     ready: dict[str, dict[str, Counter[str]]] = {}
     for each in calendar:
         if each.state in (State.READY, State.OPEN) and each.owner.watching:
@@ -134,13 +135,14 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
             needs.setdefault(each.wait.need.name, Counter())[each.agent_id] += each.count
     freeing = {each.wait for each in calendar if each.state is State.FREEING}
     waits = [wait for wait, verdict in done.verdicts.items() if verdict.obstacle or wait in freeing]
-    # A need placed on resources that are left to offers is not blocked, because claims may take
-    # those resources too.
+    # Do not report work with a non-binding placement as blocked. Its resources are left to ordinary
+    # offers, but a transaction may take them too.
     unbound = {each.wait for each in done.unbound}
     waits = [wait for wait in waits if wait not in unbound]
     policy, blocked = done.model.policy, dict[str, set[str]]()
-    # A limit may not apply to reserved resources. If there are any, do not report impossible needs
-    # as blocked, and let the transaction decide.
+    # Work that exceeds a limit may still fit on reserved resources. If the cluster has
+    # reservations, do not report `impossible` work as blocked, and let its transaction be checked
+    # instead.
     for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):
         if wait.contender.watching:
             blocked.setdefault(wait.contender.framework_id, set()).update(

@@ -1,4 +1,4 @@
-"""Decide which running units a waiting need may preempt or pause.
+"""Decide which running tasks (victims) may be preempted or paused for waiting work (the claimant).
 
 No victim can take its resources straight back, so kills stop while demand stays the same:
 
@@ -31,16 +31,15 @@ from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
 
-# The causes that do not depend on the claimant's share.
+# The reasons for preemption that apply even if the waiting work exceeds its fair share.
 _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
 
 
 def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
-    """Return whether a short need may pause a unit.
+    """Return whether the short tasks of `wait` may pause the running task or gang `unit`.
 
-    `is_within` is true if the need is within its share or guarantee.
-
-    A pause loses nothing and ends soon, so it may take the unit's owner below its share.
+    `is_within` is true if `wait` is within its fair share or guarantee. A pause loses no work and
+    ends soon, so it may take the paused user below that user's fair share.
     """
     task = unit.first
     mine = pool.shares.path(*wait.contender.pair)
@@ -65,25 +64,33 @@ def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bo
 
 
 class Right(NamedTuple):
-    """Why a unit may be preempted. A last resort is chosen only if no other victim helps."""
+    """The reason why a task or gang may be preempted.
+
+    If `is_last_resort` is set, this victim is chosen only if no other victim helps.
+    """
 
     cause: Cause
     is_last_resort: bool = False
 
 
 class Standing(Protocol):
-    """Whether a need's next unit is within its share or guarantee, and whether it is guaranteed."""
+    """What the next waiting task or gang is entitled to.
+
+    Attributes:
+        is_entitled: Whether the work is within its fair share or its guarantee.
+        is_guaranteed: Whether the work is within its guarantee.
+    """
 
     is_entitled: bool
     is_guaranteed: bool
 
 
 class Claim:
-    """The rights of one need in one pass.
+    """The preemption rights of one `Wait` (the claimant) during one scheduling pass.
 
     Attributes:
-        wake_s: When time alone will next allow a victim that was refused.
-        obstacles: Why victims were refused, if not for their share, for `explain`.
+        wake_s: The earliest time at which a delay that protected a victim expires.
+        obstacles: The reasons, other than fair shares, why tasks were spared. `explain` shows them.
     """
 
     def __init__(
@@ -95,10 +102,12 @@ class Claim:
         is_round: bool,
         waived: Collection[str] = (),
     ) -> None:
-        """Create a claim. Unless `is_round` is set, the claim can only keep existing notices.
+        """Set up the preemption rights of `wait`.
 
-        `standing` is None for the units for which an earlier pass has already chosen victims.
-        `waived` names the delays, "early" or "protected", that a trial for `explain` ignores.
+        Args:
+            standing: None when confirming victims that an earlier scheduling pass chose.
+            is_round: Whether new victims may be chosen. If false, only existing notices are kept.
+            waived: The delays, "early" or "protected", to ignore in a trial for `explain`.
         """
         self._model = model
         self._policy = model.policy
@@ -111,15 +120,17 @@ class Claim:
         self._is_guaranteed = standing is None or standing.is_guaranteed
         # Whether another framework of the same user holds more than its part of the user's share.
         self._has_own_rival = False
-        # Whether a victim was allowed for a task that its user's share covers only in part.
+        # Whether a preemption was allowed for a waiting task that only partly fits its user's fair
+        # share.
         self._rounds_up = False
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
 
     def may_take(self, causes: Iterable[Cause | None]) -> bool:
-        """Return whether one more task may use resources freed by victims with these causes.
+        """Return whether one more task may use the resources of victims preempted for `causes`.
 
-        Freed resources beyond the need's share go to the next need in the order.
+        Victims can free more than the waiting user's fair share. The excess goes to the next
+        request in the queue.
         """
         policy, wait = self._policy, self._wait
         if self._is_confirming or any(each in _BEYOND_SHARE for each in causes):
@@ -135,11 +146,11 @@ class Claim:
         return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
     def right(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
-        """Return the right to preempt a unit for the `lacking` resources, or None.
+        """Return why `unit` may be preempted for the `lacking` resources, or None if it may not.
 
         An advance reservation is checked first, and overrides the victim's guarantee. Next comes
-        the claimant's guarantee, which overrides the victim's precedence. Then come priority, the
-        rules for a user's own work, and finally fair shares.
+        the waiting role's guarantee, which overrides the victim's precedence. Then come priority,
+        the rules for a user's own work, and finally fair shares.
         """
         wait, task, policy = self._wait, unit.first, self._policy
         if policy.reach.with_windows and self._is_in_reservation(unit):
@@ -160,7 +171,8 @@ class Claim:
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
         if task.precedence > 0:
-            # A task with precedence would preempt the claimant in turn.
+            # Spare a task with a positive precedence, because its framework could preempt the new
+            # task straight back.
             self.obstacles.add("guaranteed")
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
@@ -182,8 +194,8 @@ class Claim:
             return None
         self._rounds_up |= rounds_up
         is_next = self._is_next_of_owner(unit, lacking)
-        # The owner's lower-ranked work normally goes first. Preempting that work may not help the
-        # claimant, so it must not shield this batch unit forever.
+        # A user normally loses lower-ranked tasks first, but preempting those may not help the
+        # waiting work. After `--fair-share-wait`, allow this batch task as a victim anyway.
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
@@ -192,7 +204,7 @@ class Claim:
         return None
 
     def _is_in_reservation(self, unit: Unit) -> bool:
-        """Return whether a unit is in the way of an advance reservation that covers the need."""
+        """Return whether `unit` occupies an advance reservation that covers the waiting tasks."""
         model, wait = self._model, self._wait
         notice_s = self._policy.options.revocation_grace_s
         for task in unit.tasks:
@@ -200,17 +212,18 @@ class Claim:
             own = windows.open_to(site.agent, wait.contender.role, model.now_s, notice_s)
             if not own or any(windows.is_for(each, task.role) for each in own):
                 continue
-            # A task that was admitted to end by the start may have been launched a little late.
+            # A backfilled task may have launched late, and so overrun the reservation's start
+            # slightly. Spare the task if it ends within the notice period.
             is_ending = task.until_s <= min(each.start_s for each in own) + notice_s
             if not is_ending and model.reserved_seats(wait, site):
                 return True
         return False
 
     def _can_round_up(self, unit: Unit, mine: Sequence[Node]) -> bool:
-        """Return whether a task that exceeds its share only in part may displace a unit.
+        """Return whether a task that only partly fits its fair share may preempt `unit`.
 
-        Otherwise an owner of endless preemptible tasks would keep the part of every other share
-        that is too small for a whole task.
+        The unused part of a share is often smaller than one task. Without this rule, a user with an
+        endless supply of preemptible tasks would keep that part of every other user's share.
         """
         wait = self._wait
         is_suitable = unit.is_preemptible and not wait.need.gang
@@ -219,32 +232,34 @@ class Claim:
     def _own_work(
         self, unit: Unit, pool: Pool, is_fair: bool, *, is_same_framework: bool
     ) -> Right | None:
-        """Apply the rules for a unit of the claimant's own user."""
+        """Return the right to preempt a task or gang of the waiting user, or None."""
         wait, need = self._wait, self._wait.need
         is_cheap = unit.is_preemptible and unit.rank == wait.rank
         if need.surge and unit.rank == (need.priority, False) and not self._is_cheap(unit):
-            # The service is already running, so its update does not justify killing a long task.
+            # The waiting task is an extra instance for a rolling update. The service is already
+            # running, so the update does not justify killing a long-running batch task.
             self.obstacles.add("surge")
             return None
         if unit.rank < wait.rank or (is_cheap and is_same_framework and not need.preemptible):
-            # Do not preempt a task of the same need, which an identical task would replace.
+            # Do not preempt a task of the same `Need`, because an identical task would replace it.
             is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
             right = None if is_twin else Right(Cause.OWN_WORK)
         else:
             evens_out = is_cheap and not is_fair and self._evens_out(unit, pool)
             right = Right(Cause.SHARE, evens_out) if is_cheap and (is_fair or evens_out) else None
             self._has_own_rival |= right is not None
-        # Delay a last-resort victim for as long as other users' tasks, so that it is not chosen
-        # before them.
+        # Give a last-resort victim the same delay as other users' tasks. With a shorter delay, it
+        # would become eligible first and be preempted instead of those tasks.
         since_s = self._entitled_s if right and right.is_last_resort else wait.since_s
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
 
     def _evens_out(self, unit: Unit, pool: Pool) -> bool:
-        """Return whether the unit's framework would keep as much as the claimant then holds.
+        """Return whether preempting `unit` balances two frameworks of the same user.
 
-        A user that cannot reach its share, for example because the work of others is protected,
-        would otherwise leave all of its resources to its first framework.
+        The victim's framework must keep at least as much as the waiting framework then holds. This
+        matters if the user cannot reach its fair share, for example because other users' tasks are
+        protected. The user's first framework would otherwise keep all of the user's resources.
         """
         wait, task, capacity = self._wait, unit.first, pool.shares.capacity
         if not self._is_entitled or wait.need.gang:
@@ -260,10 +275,10 @@ class Claim:
     def _is_above(
         self, unit: Unit, rivals: slice, lacking: Collection[str], *, is_exact: bool = False
     ) -> bool:
-        """Return whether the unit's owner keeps its share of a lacking resource without the unit.
+        """Return whether the victim's user keeps its share of a `lacking` resource without `unit`.
 
-        `rivals` selects the levels of the owner's path that compete with the claimant. Unless
-        `is_exact`, the owner may fall below its share by rounding.
+        `rivals` selects the share-tree levels at which the victim competes with the waiting work.
+        Unless `is_exact` is set, the victim may fall below its share by less than `_rounding`.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
@@ -274,10 +289,11 @@ class Claim:
             for pool, amounts in by_pool.values():
                 path = self._model.path(pool, task.framework_id, task.role)
                 for node in path[rivals]:
-                    # Count only running tasks, so that none is killed because of a placed task that
-                    # may never start.
+                    # Count only running tasks. A newly placed task may never start, so it must not
+                    # cause a running task to be killed.
                     left = node.running(name) - amounts.get(name, 0)
-                    # Shares include the idle guarantees of subroles.
+                    # A role's share includes its subroles' unused guarantees. Subtract those,
+                    # because the role's other tasks cannot use them.
                     share = node.protected_share(name) * SHARE_TOLERANCE - node.unused_below(name)
                     if is_exact and left + node.unused_below(name) < node.protected_share(name):
                         return False
@@ -288,12 +304,15 @@ class Claim:
         return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
 
     def _rounding(self, unit: Unit, name: str, left: int) -> int:
-        """Return how far a preemption may take the owner below its share, as an exclusive bound.
+        """Return how far preemption may take a user below its fair share, as an exclusive bound.
 
-        As a rule, this is the smaller of the two tasks, and the owner must have something `left`.
-        Otherwise, a backlog of small tasks would kill a large task at every start. A need that
-        arrives later than the unit may also displace a unit that is preemptible, that is no larger
-        than its own task, or whose owner has as much left.
+        Normally the bound is the smaller of the victim and the waiting task, and applies only if
+        the user keeps something (`left`). Otherwise, a backlog of small tasks would kill a large
+        task every time it started.
+
+        If the waiting work arrived after the victim started, the bound can be the victim's whole
+        size. For that, the victim must be preemptible, or no larger than the waiting task or
+        `left`.
         """
         size, wanted = unit.first.resources.scalars[name], self._wait.size.get(name, 0)
         is_later = self._wait.since_s >= unit.since_s
@@ -306,7 +325,7 @@ class Claim:
         return unit.is_preemptible or is_young or self._has_notice(unit)
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
-        """Return whether a unit is cheap, or the claimant has waited long enough for any unit."""
+        """Return whether `unit` is cheap to preempt, or `--fair-share-wait` has elapsed."""
         terms = self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
@@ -317,7 +336,7 @@ class Claim:
         return self._has_come(self._entitled_s + self._policy.options.fair_share_wait_s)
 
     def _has_come(self, time_s: float) -> bool:
-        """Return whether a protection has ended, and otherwise ask for a pass when it does."""
+        """Return whether a victim's protection has expired. If not, wake up at `time_s`."""
         if "protected" in self._waived:
             return True
         if self._model.now_s < time_s:
@@ -326,10 +345,10 @@ class Claim:
         return self._model.now_s >= time_s
 
     def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
-        """Return whether the unit is next to go, because its owner has little lower-ranked work.
+        """Return whether `unit`'s user has too little lower-ranked work to give up instead.
 
-        If the owner had enough lower-ranked work, it would preempt that work, at any age, to
-        restart the unit.
+        Otherwise preempting `unit` would cause a second kill: the user would preempt its own
+        lower-ranked work, however old, to restart `unit`.
         """
         task, model = unit.first, self._model
         if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
@@ -347,7 +366,7 @@ class Claim:
         return not any(lower.get(name, 0) >= enough[name] for name in lacking if name in enough)
 
     def _spares_service(self, unit: Unit) -> bool:
-        """Return whether preempting the unit for batch work leaves enough ready instances."""
+        """Return whether a service keeps enough ready instances if batch work preempts `unit`."""
         task, model = unit.first, self._model
         if not task.unit.service or self._wait.need.service:
             return True
@@ -356,14 +375,14 @@ class Claim:
             return True
         self.obstacles.add("service")
         if not all(each.ready for each in instances):
-            # No event tells the allocator that an instance has become ready.
+            # Poll, because no event tells the allocator that an instance has become ready.
             self.wake_s = min(self.wake_s, model.now_s + CHEAP_S / 6)
         return False
 
     def _is_due(
         self, unit: Unit, pool: Pool, since_s: float, *, is_guaranteed: bool = False
     ) -> bool:
-        """Return whether the claim is old enough, and this pass may give new notices."""
+        """Return whether the preemption delay has passed, and new victims may be chosen now."""
         if self._has_notice(unit) or "early" in self._waived:
             return True
         due_s = self._policy.due_s(pool, self._wait, since_s, is_guaranteed=is_guaranteed)

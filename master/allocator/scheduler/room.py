@@ -1,4 +1,4 @@
-"""Make room for one need: on free resources, else by pausing, else by preempting."""
+"""Find resources for waiting tasks: use free resources, else pause tasks, else preempt tasks."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from master.allocator.scheduler.waits import Wait
 
 
 class Request(NamedTuple):
-    """What a need may have in its turn.
+    """The limits on what one `Wait` may get in its turn of a scheduling pass.
 
     Attributes:
-        most: The most tasks to place on free resources.
-        more: The most tasks to pause or preempt for, if nothing is free. A gang ignores it.
-        is_entitled: Whether the next unit is within its share or guarantee.
-        is_reserved: Whether the search is on the agents of the need's advance reservation.
-        has_room_elsewhere: Whether all waiting tasks of the need would fit on free resources.
+        most: The maximum number of tasks to place on free resources.
+        more: The maximum number of tasks to pause or preempt for. Ignored for a gang.
+        is_entitled: Whether the next task or gang is within its fair share or guarantee.
+        is_reserved: Whether the search is on the agents of the role's advance reservation.
+        has_room_elsewhere: Whether all of the waiting tasks would fit on free resources.
     """
 
     most: int
@@ -36,7 +36,10 @@ class Request(NamedTuple):
 
 
 class RoomMaker:
-    """A helper that starts a unit by placing, pausing or preempting, within a gang's topology."""
+    """A helper that finds resources for a task or gang by placing, pausing or preempting.
+
+    The helper also applies a gang's topology constraint, such as running on a single rack.
+    """
 
     def __init__(self, model: Model, placer: Placer, pauser: Pauser, preemptor: Preemptor) -> None:
         self._model = model
@@ -45,7 +48,7 @@ class RoomMaker:
         self._preemptor = preemptor
 
     def make(self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]) -> int:
-        """Return how many tasks have found room. The caller must undo a partly placed gang."""
+        """Place tasks of `wait` and return their number. The caller must undo a partial gang."""
         if not wait.need.same:
             return self._anywhere(wait, verdict, request, pools)
         model, mark = self._model, self._model.mark()
@@ -74,7 +77,10 @@ class RoomMaker:
         return self._anywhere(wait, verdict, request, topology.within(model, wait, pools, cheapest))
 
     def last_area(self, wait: Wait) -> list[Pool]:
-        """Return the agents to which earlier preemptions have tied a gang, or nothing."""
+        """Return the agents, such as one rack, where tasks were already preempted for a gang.
+
+        The result is empty if the gang has no required topology constraint.
+        """
         model, need = self._model, wait.need
         if not need.same or need.same_is_preferred:
             return []
@@ -84,7 +90,7 @@ class RoomMaker:
     def _price(
         self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]
     ) -> Price | None:
-        """Return the price of making room for a gang in `pools`, or None if the gang cannot fit.
+        """Return the preemption cost of fitting a gang in `pools`, or None if it cannot fit.
 
         The trial is undone before returning.
         """
@@ -105,7 +111,8 @@ class RoomMaker:
         verdict.is_entitled = request.is_entitled
         more, mark = request.most - placed if wait.need.gang else request.more, model.mark()
         if request.is_reserved:
-            # Do not evict tasks if the need can start on free resources outside the reservation.
+            # Do not evict anything if the tasks can start on free resources outside the
+            # reservation.
             if not request.has_room_elsewhere:
                 placed += self._preemptor.evict(wait, verdict, more, pools)
             return placed
@@ -114,8 +121,8 @@ class RoomMaker:
         if placed + borrowing >= wait.together:
             return placed + borrowing
         model.undo(mark)
-        # Wait to borrow CPUs once another need's victims have exited. That takes about as long as
-        # preempting, and loses less work.
+        # Do not preempt if the tasks can borrow CPUs once the current preemptions finish. Waiting
+        # takes about as long as a new preemption, and loses less work.
         if not wait.paid and self._pauser.can_lend_later(wait, wait.together - placed, pools):
             return placed
         return placed + self._preemptor.preempt(wait, verdict, more, pools)

@@ -1,6 +1,6 @@
-"""Run passes when they are due, and keep the calendar, the waits and the notices between them.
+"""Run scheduling passes when due, and keep the bookings, queue and preemptions between passes.
 
-There is no overhead while no framework declares needs.
+There is no overhead while no framework declares a `Need`.
 """
 
 from __future__ import annotations
@@ -31,17 +31,18 @@ from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Grant, 
 from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
-# Builds the policy for a pass over some waits. `Headroom.begin` has been called.
+# Builds the `Policy` for one scheduling pass. The caller must call `Headroom.begin` first.
 MakePolicy: TypeAlias = Callable[[ClusterView, Headroom, Sequence[Wait], float], Policy]
 
 _MIN_INTERVAL_S: Final = 0.05
 # The minimum time to hold a ready booking. A scheduler that uses transactions may take this long to
 # find its booking.
 _MIN_HOLD_S: Final = 1.0
-# A pass that reads the tasks of more than this many agents counts as a preemption round, even if it
-# preempts nothing.
+# Reading many agents' tasks is slow. A scheduling pass that reads more agents than this is
+# rate-limited like a preemption round, even if it preempts nothing.
 _MANY_AGENTS: Final = 100
-# Above this many waiting tasks, checking whether a pass can be skipped costs as much as the pass.
+# Above this many waiting tasks, always run the scheduling pass. Checking whether all tasks fit
+# without one would cost as much as the pass itself.
 _MAX_ROOMY_TASKS: Final = 500
 _RANK: Final = attrgetter("rank")
 _PLACED: Final = (State.READY, State.FREEING)
@@ -59,16 +60,16 @@ def victim_policy_of(options: AllocatorOptions) -> VictimPolicy | None:
 
 
 class Scheduler:
-    """The owner of the calendar.
+    """The component that runs scheduling passes and keeps the resulting bookings.
 
     Attributes:
-        guesses: The demand that a plan infers for frameworks without needs.
-        preempting: By agent, the frameworks whose transactions wait for tasks that they preempt.
+        guesses: The demand that a resource plan infers for frameworks that declare no `Need`.
+        preempting: By agent, the frameworks whose transactions wait for preempted tasks to exit.
         is_stale: Whether the cluster has changed since the last pass.
         wake_s: When the next pass is due even if nothing changes.
-        due: The bookings to offer despite earlier declines. The reader clears it.
+        due: The bookings to offer even if the framework declined earlier. The caller clears this.
         pauses: The changes to paused tasks that the master has yet to fetch and clear.
-        lapses: How often a framework has left preempted resources unused.
+        lapses: The number of times that a framework left resources preempted for it unused.
     """
 
     def __init__(
@@ -89,7 +90,7 @@ class Scheduler:
         self.timeline = Timeline(options.revocation_grace_s)
         self.pauses: dict[TaskKey, Pause] = {}
         self.outlooks: Mapping[str, Outlook] = {}
-        # Since when the oldest work that could run on the cluster has been waiting.
+        # When the oldest waiting work began to wait, ignoring work that could never run.
         self.waiting_since_s = math.inf
         self.guesses: Mapping[Contender, Guess] = {}
         self.preempting: dict[str, Collection[tuple[str, str]]] = {}
@@ -109,9 +110,10 @@ class Scheduler:
     def update(
         self, view: ClusterView, rules: Headroom, now_s: float, *, may_preempt: bool
     ) -> list[str]:
-        """Run a pass if one is due. Return the agents that need an allocation cycle.
+        """Run a scheduling pass if one is due. Return the agents that need an allocation cycle.
 
-        `rules` must have no charges since `Headroom.begin`, and is returned to that state.
+        Nothing may have been charged to `rules` since `Headroom.begin`. This method leaves `rules`
+        in that same state.
         """
         is_due = now_s >= self.wake_s or bool(self.is_stale and rules.holds.lent)
         if not (self._roster.with_needs or self.calendar or self.notices or self.waits or is_due):
@@ -138,7 +140,7 @@ class Scheduler:
         return [*before.differences(self.calendar), *offerable]
 
     def next_calendar(self, view: ClusterView, rules: Headroom, now_s: float) -> Calendar:
-        """Return the calendar that the next cycle will use. `rules` is as for `update`."""
+        """Predict the next allocation cycle's bookings. See `update` for the state of `rules`."""
         if not self.is_stale:
             return self.calendar
         self.refresh(view, now_s)
@@ -151,11 +153,11 @@ class Scheduler:
         return results.calendar_of(done)
 
     def refresh(self, view: ClusterView, now_s: float) -> None:
-        """Update the waiting needs from the frameworks' declared needs and current holdings."""
+        """Update the queue of waiting tasks from each framework's declared demand and usage."""
         self._is_changed |= self.waits.refresh(view, now_s, self.guesses, self._on_failure)
 
     def claimed(self, contender: Contender, need_name: str, grant: Grant) -> None:
-        """Record that a transaction has launched a task for a need."""
+        """Record that a transaction has launched a task for the `Need` named `need_name`."""
         self.is_stale = True
         self.waits.claimed(contender, need_name, grant.resources.plain.scalars)
         self.vacancies.changed((grant.agent_id,))
@@ -173,14 +175,18 @@ class Scheduler:
                 self.notices.ended(revocation)
 
     def current(self, rules: Headroom, now_s: float) -> list[Wait]:
-        """Return the waiting needs of admitted frameworks, except for lapsed needs."""
+        """Return the queue entries that a scheduling pass should serve now.
+
+        Entries are skipped if their framework is not admitted, or recently left a booking unused.
+        """
         unadmitted, left_s = rules.admission.waiting, now_s - self._options.revocation_patience_s
         return [
             wait
             for wait in self.waits
             if wait.lapsed_until_s <= now_s
             and wait.contender.framework_id not in unadmitted
-            # The plan allocator may call this before the waits of a removed framework are dropped.
+            # Skip removed frameworks. The plan allocator may call this method before `refresh` has
+            # dropped their entries.
             and self._roster.contender(*wait.contender.pair) is wait.contender
             # A framework keeps the resources preempted for it during a short disconnection.
             and (wait.away_s == math.inf or (wait.paid and wait.away_s > left_s))
@@ -189,7 +195,10 @@ class Scheduler:
     def _needs_no_pass(
         self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
     ) -> bool:
-        """Return whether nothing competes, so that frameworks may choose their agents freely."""
+        """Return whether nothing competes for resources, so the scheduling pass can be skipped.
+
+        Frameworks then choose their agents freely.
+        """
         if rules.holds.lent or (waits and self.timeline.agents):
             return False
         if not waits:
@@ -199,11 +208,12 @@ class Scheduler:
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
             return False
         if rules.has_rules and any(wait.contender.watching for wait in waits):
-            # A shared-state scheduler needs the pass's outlook to avoid claims that a rule would
-            # refuse.
+            # A shared-state scheduler relies on the `Outlook` from a scheduling pass to avoid
+            # launches that a rule, such as quota, would reject.
             return False
         if self._roster.is_alone() and len(waits) == len(waits[0].contender.needs) == 1:
-            # Record a booking time, so that this need is first in line when a competitor arrives.
+            # Record a booking time, so that these tasks are first in line when a competitor
+            # arrives.
             waits[0].booked_s = min(waits[0].booked_s, now_s)
             return True
         until_s = min(wait.since_s for wait in waits) + self._options.revocation_patience_s
@@ -222,7 +232,7 @@ class Scheduler:
         return now_s >= self._round_s
 
     def units(self, view: ClusterView, now_s: float, leaving: Iterable[Notice] = ()) -> Units:
-        """Return the running tasks, counting those in `leaving` as under notice."""
+        """Return the running tasks, treating those in `leaving` as already being preempted."""
         noticed = self.notices.beneficiaries | {
             (n.task.framework_id, n.task.task_id): "" for n in leaving
         }
@@ -239,14 +249,14 @@ class Scheduler:
         is_thorough: bool = False,
         leaving: Sequence[Notice] = (),
     ) -> Pass:
-        """Run a pass without applying it. It leaves tentative charges in `rules`."""
+        """Run a scheduling pass without applying it. Its tentative usage stays in `rules`."""
         units = self.units(policy.view, now_s, leaving)
         model = Model(self._agents, policy, rules, units, now_s, self._on_failure)
         exempt = {pair for pairs in self.preempting.values() for pair in pairs}
         preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
         done = Pass(model, self.vacancies, preemption)
         done.pauser.begin()
-        # Tasks that are about to exit no longer count against their owner's share.
+        # Tasks that are about to exit no longer count against their user's fair share.
         agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
         for agent_id in dict.fromkeys(agent_ids):
             for unit in units.on(agent_id) if agent_id not in self.preempting else ():
@@ -259,8 +269,8 @@ class Scheduler:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
         self.waiting_since_s = min((each.since_s for each in done.verdicts), default=math.inf)
-        # Keep the pauses that the master has not fetched yet, because a transaction may already
-        # have started work on their CPUs.
+        # Keep the pause requests that the master has not fetched yet, because a transaction may
+        # already have started tasks on the borrowed CPUs.
         self.pauses = {key: each for key, each in self.pauses.items() if each.until_s is not None}
         self.pauses |= {(each.framework_id, each.task_id): each for each in done.pauser.changes()}
         units = done.model.units
@@ -283,7 +293,7 @@ class Scheduler:
         self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)
 
     def _remember(self, done: Pass, now_s: float) -> None:
-        """Update each wait from its verdict and its bookings."""
+        """Update each `Wait` with the results that the next scheduling pass depends on."""
         by_wait: dict[Wait, list[Booking]] = {}
         for booking in self.calendar:
             by_wait.setdefault(booking.wait, []).append(booking)
@@ -324,17 +334,17 @@ class Scheduler:
     def _check_use(
         self, wait: Wait, ready: Iterable[Booking], policy: Policy, now_s: float
     ) -> None:
-        """Let a need lapse if its framework has left ready bookings unused for too long."""
+        """Release the ready bookings of `wait` if its framework has left them unused too long."""
         ready = list(ready)
         wait.ready_s = min(wait.ready_s, now_s) if ready else math.inf
         hold_s = policy.hold_s if wait.paid else self._options.revocation_hold_s
-        # A need does not lapse while its bookings are all on offer, because the framework may be
-        # collecting offers.
+        # Keep the bookings if all of their resources are on offer (`kept` is empty), because the
+        # framework may be collecting offers.
         if now_s >= wait.ready_s + max(_MIN_HOLD_S, hold_s) and any(each.kept for each in ready):
             self.lapse(wait, now_s)
 
     def lapse(self, wait: Wait, now_s: float) -> None:
-        """Ignore a need for a while, and release its bookings in the next cycle."""
+        """Ignore `wait` for LAPSE_S, and release its bookings in the next allocation cycle."""
         self.lapses += bool(wait.paid)
         wait.lapse(now_s)
         self.is_stale = self._is_changed = True
@@ -342,10 +352,10 @@ class Scheduler:
 
 
 def _share_waiting_time(waits: Iterable[Wait]) -> None:
-    """Credit each need with the waiting time of its user's lower-ranked needs.
+    """Credit each request with the waiting time of the same user's lower-ranked requests.
 
-    Otherwise a lower-ranked need would preempt tasks first, only to be preempted in turn by the
-    higher-ranked need.
+    Otherwise an older, lower-ranked request would preempt other users first. The higher-ranked
+    request would then preempt the tasks that had just started.
     """
     earliest: dict[tuple[str, str], float] = {}
     entitled = sorted((wait for wait in waits if wait.entitled_s < math.inf), key=_RANK)

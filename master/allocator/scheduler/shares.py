@@ -1,13 +1,12 @@
-"""Divide resources by role, then by user, then by framework.
+"""Compute fair shares by dividing resources by role, then by user, then by framework.
 
-A *share* is what a role, user or framework is entitled to. Each resource is divided on its own by
-weighted max-min fairness: nobody gets more than it wants, and what one leaves goes to its siblings.
-A guarantee is a floor under a role's share. It is set aside even while the role is idle, and so is
-an advance reservation while it lasts.
+Each resource is divided separately by weighted max-min fairness: no node of the tree gets more than
+its demand, and the unused amount goes to its siblings. A guarantee is a role's minimum share.
+Guarantees and active advance reservations are set aside even while their role is idle.
 
-With `--usage-half-life`, resources are divided a second time, so that current plus past usage is
-fair. A node may claim the smaller of its two shares and is protected up to the larger. Past usage
-thus decides who gets the free resources in between, and never allows a preemption.
+With `--usage-half-life`, each node gets a second share, computed so that current plus past usage is
+fair. A node may preempt others only up to its smaller share, and is protected from preemption up to
+its larger share. Past usage thus affects who gets free resources, but never causes a preemption.
 """
 
 from __future__ import annotations
@@ -23,15 +22,16 @@ from master.allocator.quantities import Quantities, add, covers, dominant, least
 from master.allocator.roles import Roster
 from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
 
-# Shares are rounded, so comparisons allow for this factor.
+# Comparisons with a fair share allow for this factor of rounding error.
 SHARE_TOLERANCE: Final = 1.0001
 
 
 class Key(NamedTuple):
-    """The identity of a node.
+    """The identity of a node in a `ShareTree`.
 
-    "members" stands for the frameworks of a role that has subroles. They compete with the subroles
-    as one sibling of weight 1. `consumer` is the leaf of the plan, if there is a plan.
+    A "members" node groups the direct frameworks of a role that has subroles. That node competes
+    with the subroles as one sibling of weight 1. Under a resource plan, `consumer` is the path of
+    the leaf consumer.
     """
 
     kind: Literal["root", "consumer", "role", "members", "user", "framework"]
@@ -42,14 +42,18 @@ class Key(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """A consumer, role, user or framework, with the totals of everything below it.
+    """A consumer, role, user or framework in a `ShareTree`, with the totals of its subtree.
 
-    `held` excludes offers. It includes the tasks for which a pass has just found room. `placed` is
-    the part of these new tasks that must not cause a running task to be preempted: all new tasks
-    for a user node, and for other nodes the new tasks without earlier victims. `want` includes
-    `held`. `paused` is the part of the held CPUs that is lent. `reserved` is the sum of a role's
-    advance reservations that are due. `protected` is the larger share, if past usage gives the node
-    two shares.
+    Attributes:
+        held: The resources in use, including tasks that this scheduling pass has just placed.
+            Offers are excluded.
+        placed: The newly placed part of `held` that must not cause a running task to be preempted.
+            A user node counts all new tasks. Other nodes count only new tasks without earlier
+            victims.
+        want: The demand, including `held`.
+        paused: The CPUs in `held` that belong to paused tasks.
+        reserved: The total of a role's active and imminent advance reservations.
+        protected: The larger of the shares with and without past usage, if past usage applies.
     """
 
     key: Key
@@ -76,11 +80,11 @@ class Node:
         return (self.share if self.protected is None else self.protected).get(name, 0)
 
     def units_within_share(self, size: Quantities) -> int:
-        """Return how many more tasks of a size the share covers."""
+        """Return how many more tasks of `size` fit within this node's fair share."""
         return times_in({n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}, size)
 
     def is_short_of_share(self, size: Quantities) -> bool:
-        """Return whether the share covers at least a part of another task, in each resource."""
+        """Return whether the node is below its fair share in every resource that `size` names."""
         return all(
             self.held.get(name, 0) * SHARE_TOLERANCE + self.unused_below(name)
             < self.share.get(name, 0)
@@ -88,9 +92,9 @@ class Node:
         )
 
     def units_within_guarantee(self, size: Quantities) -> int:
-        """Return how many more tasks the guarantee covers, judged by the resources it names.
+        """Return how many more tasks fit the guarantee, ignoring resources that it does not name.
 
-        What is guaranteed to a subrole and unused is not available to the rest of the role.
+        A subrole's unused guarantee is not available to the rest of the role.
         """
         named = {name: milli for name, milli in size.items() if name in self.guarantee}
         left = {n: self.guarantee[n] - self.held.get(n, 0) - self.unused_below(n) for n in named}
@@ -117,9 +121,9 @@ class Node:
         return bool(named) and covers(self.guarantee, taken)
 
     def demand(self, name: str, *, keep_idle: bool = True) -> int:
-        """Return how much of a resource the node wants, as far as the limits below it allow.
+        """Return the node's demand for a resource, capped by its own and its subroles' limits.
 
-        With `keep_idle`, the guarantees of its subroles count as wanted.
+        With `keep_idle`, the guarantees of subroles count as demand even while unused.
         """
         wanted = self.want.get(name, 0)
         if self.children and self.key.kind not in ("members", "user"):
@@ -130,13 +134,17 @@ class Node:
         return min(wanted, self.limit.get(name, wanted))
 
     def floor(self, name: str) -> int:
-        """Return what is guaranteed to the node itself or, if that is more, to its subroles."""
+        """Return the node's minimum share of a resource.
+
+        The minimum is the largest of its guarantee, its advance reservations, and the sum of its
+        subroles' minimums.
+        """
         below = sum(child.floor(name) for child in self.children if child.key.kind == "role")
         return max(self.guarantee.get(name, 0), self.reserved.get(name, 0), below)
 
 
 class ShareTree:
-    """The shares of one set of agents.
+    """The fair shares of the roles, users and frameworks on one set of agents.
 
     Args:
         unfair: The scarce resources, which do not count towards `usage`.
@@ -160,7 +168,7 @@ class ShareTree:
         self._paths: dict[tuple[str, str], list[Node]] = {}
 
     def empty_copy(self, capacity: Quantities) -> ShareTree:
-        """Return a tree with the same rules and no members, for a part of the agents."""
+        """Return an empty tree with the same role policies, for dividing a different capacity."""
         return ShareTree(self._roster, capacity, self._unfair, self._consumer_of)
 
     def knows(self, framework_id: str, role: str) -> bool:
@@ -216,7 +224,7 @@ class ShareTree:
         return known
 
     def add(self, framework_id: str, role: str, held: Quantities, want: Quantities) -> None:
-        """Count holdings and demand for a framework and everything above it."""
+        """Add usage and demand to a framework's node and to all of that node's ancestors."""
         for node in self.path(framework_id, role):
             add(node.held, held)
             add(node.want, want)
@@ -229,9 +237,9 @@ class ShareTree:
     def divide(
         self, node: Node, amounts: Quantities, *, keep_idle: bool = True, with_past: bool = True
     ) -> None:
-        """Give a node its share and divide that among everything below it.
+        """Set a node's fair share to `amounts`, and divide that share among its descendants.
 
-        Without `keep_idle`, a guarantee counts only as far as its role wants it.
+        If `keep_idle` is false, a role's guarantee is set aside only up to the role's demand.
         """
         for each, share in _shares(node, amounts, keep_idle=keep_idle, with_past=False):
             each.share = share
@@ -241,8 +249,9 @@ class ShareTree:
                 each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
                 each.share = dict.fromkeys(plain, 0) | least(plain, share)
             for user in (each for each in _below(node) if each.key.kind == "user"):
-                # Past usage does not distinguish a user's frameworks. They divide the user's share
-                # or, if larger, the user's protected holdings.
+                # Past usage is recorded per user, so ignore it among one user's frameworks. They
+                # divide the user's share, or the user's usage that is safe from preemption if that
+                # is larger.
                 kept = {n: min(m, user.protected_share(n)) for n, m in user.held.items()}
                 own = {name: max(m, kept.get(name, 0)) for name, m in user.share.items()}
                 for each, share in _shares(user, own, keep_idle=keep_idle, with_past=False):
@@ -259,7 +268,7 @@ def _below(node: Node) -> Iterator[Node]:
 def _shares(
     node: Node, amounts: Quantities, *, keep_idle: bool, with_past: bool
 ) -> Iterator[tuple[Node, dict[str, int]]]:
-    """Yield a node and everything below it, each with its part of `amounts`."""
+    """Yield a node and each of its descendants, paired with its fair share of `amounts`."""
     yield node, dict(amounts)
     parts: list[dict[str, int]] = [{} for _ in node.children]
     if len(parts) == 1 and node.key.kind in ("members", "user"):
@@ -273,8 +282,8 @@ def _shares(
                 for number, each in enumerate(node.children)
                 if (floor := each.floor(name))
             }
-            # Add past usage to the amount being divided. It is also a floor for each child, because
-            # past usage cannot be redistributed.
+            # Divide current resources and past usage together. Each child's past usage also raises
+            # that child's minimum, because past usage cannot be given to a sibling.
             children = enumerate(node.children) if with_past else ()
             past = {number: each.past.get(name, 0) for number, each in children if each.past}
             for number, milli in past.items():
@@ -290,7 +299,10 @@ def _shares(
 def _divide_above_floors(
     amount: int, wants: Mapping[int, int], weights: list[int], floors: Mapping[int, int]
 ) -> dict[int, int]:
-    """Divide by weight, then raise the entries below their floor and divide the rest again."""
+    """Divide `amount` by weight, giving each entry at least its minimum in `floors`.
+
+    Entries that fall short are fixed at their minimum, and the remainder is divided again.
+    """
     raised: dict[int, int] = {}
     while True:
         others = {number: want for number, want in wants.items() if number not in raised}

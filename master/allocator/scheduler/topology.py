@@ -1,6 +1,6 @@
-"""Choose the agents for a gang that must or should run on one value of an attribute.
+"""Choose agents for a gang whose members must or should share an attribute value, such as a rack.
 
-An *area* is the set of agents with one value, such as one rack.
+An *area* is the set of agents that have the same value of that attribute.
 """
 
 from __future__ import annotations
@@ -14,12 +14,13 @@ from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.waits import Wait
 
-# The most areas in which one pass tries to pause, preempt or book for a gang.
+# The maximum number of areas, such as racks, in which one scheduling pass tries to pause, preempt
+# or book for a gang.
 MAX_AREAS: Final = 16
 
 
 def within(model: Model, wait: Wait, pools: Sequence[Pool], agents: Mask) -> list[Pool]:
-    """Restrict some pools, or all pools if there are none, to a set of agents."""
+    """Return `pools` restricted to `agents`. Empty `pools` means all of the framework's pools."""
     chosen = pools or model.policy.pools_for(wait.contender)
     return [each._replace(agents=each.agents & agents) for each in chosen if each.agents & agents]
 
@@ -32,14 +33,21 @@ def last_value(model: Model, wait: Wait) -> str | None:
 
 
 def areas_with_room(model: Model, wait: Wait, seats: Counter[str | None]) -> list[Mask]:
-    """Return the areas with room for the whole gang: its previous area, then by tightest fit."""
+    """Return the areas, such as racks, whose free resources fit the whole gang.
+
+    The area of the gang's previous booking comes first, followed by the tightest fits.
+    """
     areas, last = model.policy.reach.areas(wait.need.same), last_value(model, wait)
     values = (value for value in areas if seats[value] >= wait.together)
     return [areas[value] for value in sorted(values, key=lambda v: (v != last, seats[v]))]
 
 
 def areas_to_free(model: Model, wait: Wait, seats: Counter[str | None], agents: Mask) -> list[Mask]:
-    """Return the areas large enough for a gang: its previous area, then by most free `seats`."""
+    """Return the areas, such as racks, that could fit the whole gang if they were empty.
+
+    The area of the gang's previous booking comes first. The others are sorted by `seats`, the
+    number of tasks that fit now, highest first.
+    """
     reach, last = model.policy.reach, last_value(model, wait)
     areas = reach.areas(wait.need.same)
     rooms = reach.rooms(wait.contender, wait.need, model.policy.agents_for(wait) & agents)

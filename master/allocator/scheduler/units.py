@@ -14,22 +14,22 @@ from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Tenant
 
-# Work that is younger than this, or declares a lower cost, is cheap to preempt.
+# A task is cheap to preempt if its age, or its declared `revocation_cost`, is below this value.
 CHEAP_S: Final = 60.0
-# A task that outlives its kill by this long is no longer expected to exit.
+# If a task still runs this long after it was killed, the allocator stops expecting it to exit.
 _EXIT_S: Final = 60.0
 
-# The ID of a framework and of one of its tasks.
+# A (framework ID, task ID) pair.
 TaskKey = tuple[str, str]
 
 
 @dataclass(eq=False)
 class Unit:
-    """Tasks that all end if one of them is killed.
+    """A single task, or all members of a gang, which must be preempted as a whole.
 
     Attributes:
         is_leaving: Whether the tasks are about to end anyway.
-        noticed_for: The framework for which the tasks have been given notice, if any.
+        noticed_for: The ID of the framework for which the tasks are being preempted, or "".
     """
 
     tasks: list[Tenant]
@@ -51,7 +51,7 @@ class Unit:
 
     @cached_property
     def is_preemptible(self) -> bool:
-        """Whether the framework has declared that killing the unit loses little."""
+        """Whether the framework has declared that killing these tasks loses little work."""
         return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)
 
     @property
@@ -63,7 +63,7 @@ class Unit:
         return any(task.paused_since_s is not None for task in self.tasks)
 
     def paused_s(self, now_s: float) -> float:
-        """Return for how long the unit has been paused in all."""
+        """Return the total time spent paused. For a gang, return the longest of any member."""
         return max(
             task.paused_s + (0.0 if task.paused_since_s is None else now_s - task.paused_since_s)
             for task in self.tasks
@@ -74,13 +74,13 @@ class Unit:
 
 
 class Survey(NamedTuple):
-    """A summary of the tasks on some agents, which lets most needs skip the search for victims.
+    """A summary of the tasks on some agents, used to skip hopeless searches for victims.
 
     Attributes:
-        yielding: The roles and users with tasks that are preemptible or below priority 0.
+        yielding: The (role, user) pairs with tasks that are preemptible or below priority 0.
         with_ending_work: The agents with tasks that have been killed or are about to end.
-        examples: The oldest task of each kind. A need that may preempt none of these may preempt
-            nothing on the agents.
+        examples: The oldest task from each set of similar tasks. If no example may be preempted, no
+            other task on the agents may be either.
     """
 
     agent_ids: Sequence[str]
@@ -99,28 +99,29 @@ def cpus_of(tasks: Iterable[Tenant]) -> int:
 
 
 def ready_without(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> int:
-    """Count the ready instances of a service that are not among the stopped units."""
+    """Count the ready instances of a service, excluding the tasks in `stopped`."""
     gone = {(task.framework_id, task.task_id) for unit in stopped for task in unit.tasks}
     return sum(each.ready and (each.framework_id, each.task_id) not in gone for each in instances)
 
 
 def keeps_minimum(instances: Sequence[Tenant], stopped: Iterable[Unit]) -> bool:
-    """Return whether enough of a service's instances are ready without the stopped units."""
+    """Return whether a service keeps its minimum of ready instances if `stopped` tasks end."""
     ready = ready_without(instances, stopped)
-    # Scaling does not restart instances, so only the newest instance is sure to have the current
-    # `min_ready`.
+    # Each instance carries the `min_ready` from its launch, and scaling does not restart instances.
+    # Use the newest instance's value, which is the most current.
     return ready >= max(1, max(instances, key=lambda each: each.since_s).unit.min_ready)
 
 
 class Units:
-    """The running tasks as one pass sees them, read from the ledger on demand.
+    """The running tasks and gangs, read on demand and cached for one scheduling pass.
 
     Args:
-        noticed: The beneficiary of each task under notice; "" if the notice is unconditional.
-        killed_s: When earlier passes first saw each killed task.
+        noticed: For each task being preempted, the framework that will get its resources. The value
+            is "" for an unconditional preemption.
+        killed_s: The `killed_s` attribute from the previous pass.
 
     Attributes:
-        killed_s: When each killed task was first seen, to hand to the next pass.
+        killed_s: When each killed task was first seen as killed.
     """
 
     def __init__(
@@ -168,7 +169,7 @@ class Units:
             return ()
 
     def on(self, agent_id: str) -> list[Unit]:
-        """Return the units that have a task on an agent, except those on the short-task share."""
+        """Return the tasks and gangs on an agent, except tasks that use the short-task share."""
         found = self._by_agent.get(agent_id)
         if found is None:
             tasks = (t for t in self.tasks_on(agent_id) if t.resources.scalars and not t.short)
@@ -181,7 +182,7 @@ class Units:
         found = self._killed.get(agent_id)
         if found is None:
             found = self._killed[agent_id] = []
-            # Views written for earlier releases lack this method.
+            # A `ClusterView` written for an older mesos-py release may lack `leaving`.
             leaving = getattr(self._view, "leaving", None)
             for task in self._read(leaving, agent_id) if leaving else ():
                 key = task.framework_id, task.task_id
@@ -201,7 +202,7 @@ class Units:
         roster: Roster,
         pool_of: Callable[[str], object],
     ) -> Survey:
-        """Sort the tasks on some agents into kinds, and find the agents with cheap work."""
+        """Group similar tasks, and find the agents with tasks that are cheap to preempt."""
         found, young_s = Survey(agent_ids, [], set(), [], {}), self._now_s - CHEAP_S
         for agent_id in agent_ids:
             is_ending, is_cheap, pool = bool(self.killed_on(agent_id)), False, pool_of(agent_id)
@@ -228,7 +229,7 @@ class Units:
         return found
 
     def next_overdue_s(self) -> float | None:
-        """Return when the next killed task stops counting as about to exit."""
+        """Return the next time at which a killed task becomes overdue to exit. See `_EXIT_S`."""
         times = (since_s + _EXIT_S for since_s in self.killed_s.values())
         return min((each for each in times if each > self._now_s), default=None)
 
@@ -248,7 +249,7 @@ class Units:
         return self._by_service[key] or [task]
 
     def members_on(self, agent_id: str, wait: Wait) -> int:
-        """Count the tasks on an agent that serve a need, judged by label or else by size."""
+        """Count an agent's tasks that match `wait` in size and, if labelled, in `Need` name."""
         return sum(
             (task.framework_id, task.role) == wait.contender.pair
             and task.unit.need in ("", wait.need.name)

@@ -1,4 +1,4 @@
-"""Find the agents that a pass should look at, without visiting all agents of a large cluster."""
+"""Find candidate agents for a scheduling pass, without scanning all agents of a large cluster."""
 
 from __future__ import annotations
 
@@ -16,23 +16,24 @@ _MAX_KINDS: Final = 256
 
 
 class Vacancies:
-    """For each kind of work, the agents that may have room for it.
+    """Indexes of the agents that may fit a task, one per task size and set of eligible agents.
 
-    An agent leaves an index when it is found to be full, and returns when it changes.
+    An agent is removed from an index when found to be full, and is added back when its usage
+    changes.
     """
 
     def __init__(self, agents: Mapping[str, AgentRow]) -> None:
         self._agents = agents
         self._changes: list[str] = []
-        # By kind of work: the candidate agents, and how many entries of `_changes` have been
-        # applied.
+        # By task size and eligible agents: the candidate agents, and the number of entries of
+        # `_changes` that this index has applied.
         self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
         self._rotation = 0
         # Each agent's unallocated resources, cached until the next call of `changed`.
         self._unallocated: dict[str, Quantities] = {}
 
     def changed(self, agent_ids: Iterable[str]) -> None:
-        """Record that tasks may have started or ended on some agents. Call it before a pass."""
+        """Record the agents on which tasks may have started or ended, before a scheduling pass."""
         self._changes.extend(agent_ids)
         self._unallocated.clear()
         if len(self._changes) > 1000 + 4 * len(self._agents):
@@ -51,7 +52,8 @@ class Vacancies:
         if len(self._indexes) >= _MAX_KINDS:
             del self._indexes[next(iter(self._indexes))]
         self._indexes[size, mask] = index, len(self._changes)
-        # The index is read in growing slices, because it changes between the yields.
+        # Copy the index in growing batches. A plain iterator would fail, because the dict changes
+        # between yields.
         start, length = 0, 16
         while batch := list(islice(index, start, start + length)):
             for agent_id in batch:
@@ -69,10 +71,10 @@ class Vacancies:
         return self._unallocated[agent_id]
 
     def sample(self, reach: Reach, mask: Mask, first: Collection[str], size: int) -> list[str]:
-        """Return all agents of a small set or, of a large set, about `size` of them.
+        """Return a sample of about `size` agents from `mask`, or all agents if there are fewer.
 
-        The sample has the agents in `first`, those that changed last and so have the youngest
-        tasks, and a part that rotates from call to call.
+        The sample includes the agents in `first` and the most recently changed agents, which have
+        the youngest tasks. The other sampled agents rotate from call to call.
         """
         count = mask.bit_count()
         agent_ids: Iterable[str] = (agent.agent_id for agent in reach.agents(mask))

@@ -1,4 +1,4 @@
-"""What a pass has decided for each need."""
+"""The outcome of a scheduling pass for each waiting request."""
 
 from __future__ import annotations
 
@@ -11,21 +11,23 @@ from master.allocator.scheduler.victims import Choice
 
 @dataclass(slots=True)
 class Verdict:
-    """The decision on one need.
+    """The outcome of a scheduling pass for the tasks of one `Wait`.
 
     Attributes:
-        left: The waiting tasks that have no place.
-        obstacle: The skip code of what blocks the next of them, or "" if nothing does.
-        obstacle_at: An agent with room, on which a rule, a booking or a decline was the obstacle.
-        declined: By agent, how many tasks would fit into room that the framework has declined.
-        is_entitled: Whether the blocked unit is within its share or guarantee.
-        is_guaranteed: Whether a guarantee covers all of that unit.
-        has_searched: Whether a search for victims has found all that it can.
-        refusals: Why tasks were not preempted. See `Claim.obstacles`.
-        limit_to_borrow_s: A time limit that would start the unit, if `explain` has found one.
-        future: One part of the need's future booking, if it has one.
-        turn: The position of that booking among those of the pass.
-        ahead: The future booking of another need, on agents that this need could use.
+        left: The number of waiting tasks that have not been placed.
+        obstacle: The skip code that says why the next task is blocked, or "".
+        obstacle_at: An agent with enough free resources, where a rule, a booking or a declined
+            offer blocked the task.
+        declined: By agent, how many tasks would fit on resources that the framework has declined.
+        is_entitled: Whether the blocked task or gang is within its fair share or guarantee.
+        is_guaranteed: Whether a guarantee covers the whole task or gang.
+        has_searched: Whether the search for victims is exhausted.
+        refusals: Why running tasks were not preempted. See `Claim.obstacles`.
+        limit_to_borrow_s: A shorter time limit with which the task could start on paused tasks'
+            CPUs, if `explain` has found one.
+        future: One of the per-agent bookings for a future start, if a start was booked.
+        turn: The position of `future` among the future bookings of the pass.
+        ahead: Another request's future booking, on agents that these tasks could use.
     """
 
     left: int
@@ -44,7 +46,7 @@ class Verdict:
     ahead: Booking | None = None
 
     def block_like(self, same: Verdict) -> None:
-        """Copy the reasons of an earlier, blocked need of the same kind."""
+        """Copy the reasons for waiting from the verdict of an equivalent blocked request."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
         self.limit_to_borrow_s = same.limit_to_borrow_s

@@ -1,4 +1,4 @@
-"""Choose the cheapest running units to preempt for a waiting need."""
+"""Choose the cheapest running tasks and gangs to preempt for a framework's waiting tasks."""
 
 from __future__ import annotations
 
@@ -21,27 +21,26 @@ from mesos_py.resources import Resources
 from mesos_py.resources.overlap import overlap
 from mesos_py.victims import Victim, VictimPolicy
 
-# One pass may search _MAX_SEARCHES agents, plus _SEARCHES_PER_TASK for each task that it makes room
-# for.
+# One scheduling pass may search _MAX_SEARCHES agents for victims. Each task that the search places
+# adds _SEARCHES_PER_TASK to that budget.
 _MAX_SEARCHES: Final = 2000
 _SEARCHES_PER_TASK: Final = 4
-# The maximum number of large victims that a search tries as its starting point.
+# The maximum number of large victims for which a search is retried with that victim chosen first.
 _MAX_LARGE_STARTS: Final = 3
-# The maximum number of other agents to search for victims if only a limit or guarantee blocks the
-# task.
+# If only a limit or guarantee blocks a task, victims on other agents can help too. At most this
+# many other agents are searched.
 _MAX_REMOTE: Final = 32
 
 
 class Price(NamedTuple):
-    """What preempting a unit, or a set of units, costs. The fields are compared in order.
+    """The cost of preempting one or more victims. The fields are compared in order.
 
     Attributes:
-        tier: Whether the unit needs a new notice, is a last resort or harms a service, and the
-            plan's
-            order.
+        tier: A coarse ranking: whether the victim needs a new preemption notice, is a last resort
+            or harms a service, and the resource plan's reclaim order.
         cost: The result of the victim policy.
-        deficit: How far the unit's user would fall below its share. This and `work` break ties.
-        work: The unit's resources times its age.
+        deficit: How far the victim's user would fall below its fair share.
+        work: The work that would be lost: the victim's resources times its age.
     """
 
     tier: tuple[int, ...]
@@ -54,7 +53,7 @@ _FREE: Final = Price((), 0.0, 0.0, 0.0)
 
 
 class Choice(NamedTuple):
-    """A unit to stop. `cause` is None if the unit ends in time by itself."""
+    """A task or gang chosen as a victim. `cause` is None if it will exit in time by itself."""
 
     unit: Unit
     cause: Cause | None
@@ -62,12 +61,18 @@ class Choice(NamedTuple):
 
     @property
     def is_new(self) -> bool:
-        """Whether the unit has yet to get notice."""
+        """Whether the victim still has to be sent a preemption notice."""
         return self.cause is not None and not self.unit.noticed_for
 
 
 class _Attempt(NamedTuple):
-    """The result of one attempt: the tasks placed, all victims, and the starting victims."""
+    """The result of one attempt to choose victims.
+
+    Attributes:
+        placed: The number of waiting tasks that fit.
+        victims: All victims of the attempt.
+        first: The victims that were chosen up front, before the greedy search.
+    """
 
     placed: int
     victims: list[Choice]
@@ -84,16 +89,16 @@ _Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
 
 @dataclass(slots=True)
 class Budget:
-    """The number of searches that a pass has left, and the amount that it has preempted."""
+    """The victim searches that a scheduling pass has left, and how much it has preempted."""
 
     searches: int = _MAX_SEARCHES
     spent: Spent = field(default_factory=Spent)
-    # Whether the search limit or the preemption rate limit has kept a need from being served.
+    # Whether the search limit or the preemption rate limit has left some tasks waiting.
     is_exceeded: bool = False
 
 
 class Search:
-    """The search for victims for one need."""
+    """A search for the cheapest victims to preempt for the tasks of one `Wait`."""
 
     def __init__(
         self, model: Model, wait: Wait, claim: Claim, budget: Budget, victim_policy: VictimPolicy
@@ -106,16 +111,17 @@ class Search:
         # The permitted victims that are large enough to make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
-        # Cache which units may be preempted while the model is unchanged, because a gang is
-        # examined once on each of its agents.
+        # Cache which victims are permitted, because a gang would otherwise be checked once on each
+        # of its agents. The cache is valid only while the `Model` is at savepoint `_mark`.
         self._mark = model.mark()
         self._refused: set[Hashable] = set()
         self._permitted: set[Unit] = set()
-        # `_seen` has the causes of all permitted victims. `_causes` has the causes that every
-        # attempt starts with.
+        # `_seen` collects the preemption `Cause` of every permitted victim. `_causes` has the
+        # causes that each attempt may assume before it has chosen any victim.
         self._seen: set[Cause | None] = set()
         self._causes: list[Cause | None] = []
-        # Whether an attempt skipped room that needs no preemption, because other needs come first.
+        # Whether an attempt skipped resources that require no preemption, because other waiting
+        # work has the first right to them.
         self._has_left_room = False
         self._sites: Sequence[Site] = ()
         self._roomy: Site | None = None
@@ -133,19 +139,20 @@ class Search:
         self._sites = sites
         best = self._attempt(sites, count, [])
         if self._has_left_room and self._claim.may_take(self._seen):
-            # The need has the right to preempt, so let it use the resources of exiting tasks
-            # instead.
+            # The first attempt left the resources of exiting tasks to other work. These tasks have
+            # the right to preempt, so retry and let them use those resources instead.
             model.undo(mark)
             self._causes = list(self._seen)
             best = self._attempt(sites, count, [])
         if not best.placed and self._large and self._wait.together > 1:
-            # A large victim may have taken its owner down to its share before the whole gang had
-            # room. Retry without large victims.
+            # After losing one large task, a user may be down to its fair share and protected,
+            # although the gang does not fit yet. Retry without large victims.
             model.undo(mark)
             self._spared = set(self._large)
             best = self._attempt(sites, count, [])
             self._spared = self._spared if best.placed else set()
-        # Choosing one task at a time overlooks that a large victim makes room for several.
+        # The greedy search prices one waiting task at a time, so it misses that one large victim
+        # can free enough for several. Retry with large victims chosen first.
         large = [each for each in best.victims if self._is_worth_starting_with(each.unit)]
         starts = [large] if 0 < len(large) < len(best.victims) else []
         if len({(len(each.unit.tasks), each.unit.first.resources) for each in large}) > 1:
@@ -169,7 +176,7 @@ class Search:
         return best.placed, best.victims
 
     def _attempt(self, sites: Sequence[Site], count: int, first: list[Choice]) -> _Attempt:
-        """Stop the victims in `first`, then place one task after another where that is cheapest."""
+        """Stop the victims in `first`, then place each task where its victims are cheapest."""
         model, wait, placed, chosen = self._model, self._wait, 0, list(first)
         spent = replace(self._budget.spent)
         if self._is_paced(spent, first, is_first=True):
@@ -211,10 +218,11 @@ class Search:
         return _Attempt(placed, chosen if placed else [], first)
 
     def _wastes_own_work(self, attempt: _Attempt, mark: int) -> bool:
-        """Return whether the latest attempt began with own work whose room it did not need.
+        """Return whether the latest attempt needlessly preempted one of the user's own tasks.
 
-        Such a kill only lowers the user's holdings, so that the need may preempt other users. The
-        victim would then restart in its old place. The caller must undo the model to `mark`.
+        Such a kill frees nothing useful. It only lowers the user's usage, which lets the user
+        preempt other users, and the victim would then restart in its old place. The caller must
+        roll the `Model` back to `mark` afterwards.
         """
         model = self._model
         bookings = model.bookings[len(model.bookings) - attempt.placed :]
@@ -226,7 +234,7 @@ class Search:
         return False
 
     def _makes_room(self, victims: Iterable[Choice], sites: Iterable[Site]) -> bool:
-        """Stop some victims, and return whether one task can then be placed on each site."""
+        """Simulate stopping `victims`, and return whether one task then fits on each of `sites`."""
         model = self._model
         for each in victims:
             model.stop(each.unit)
@@ -241,7 +249,10 @@ class Search:
             heapq.heappush(queue, (total_price(victims), number, placed, victims))
 
     def _is_paced(self, spent: Spent, victims: Sequence[Choice], *, is_first: bool) -> bool:
-        """Return whether new notices must wait for a later round. A gang is never split."""
+        """Return whether the preemption rate limit defers these victims to a later round.
+
+        Once a gang's first task is placed, the limit does not apply to the rest of the gang.
+        """
         policy, wait = self._model.policy, self._wait
         # The rate limit does not apply to an advance reservation, which must start on time.
         paced = (each for each in victims if each.is_new and each.cause is not Cause.RESERVATION)
@@ -284,7 +295,7 @@ class Search:
         return self._cheapest_of(site, options, denied)
 
     def _lacking(self, site: Site) -> Quantities:
-        """Return the resources that a task lacks on an agent, or that a hard rule denies.
+        """Return the resources that a task lacks on an agent, or that a limit or quota denies.
 
         If there are none, the task's whole size is returned.
         """
@@ -294,7 +305,7 @@ class Search:
         return denied | subtract(wait.size, model.room(wait, site, coming=True)) or wait.size
 
     def _options(self, site: Site, near: Iterable[Site], lacking: Collection[str]) -> list[Choice]:
-        """Return the units on some agents that may be preempted for a task on `site`."""
+        """Return the permitted victims on the agents in `near`, for a task to run on `site`."""
         model = self._model
         units = dict.fromkeys(u for each in near for u in model.units.on(each.agent.agent_id))
         running = (each for each in units if each not in model.stopped)
@@ -314,8 +325,9 @@ class Search:
         best = self._enough(site, options)
         if best is not None and len(best) == 1 and best[0].unit is options[0].unit:
             return best
-        # Try other orders too. Several cheap, small units may cost more than one large unit, and a
-        # large unit that goes first may use up all that its owner can lose.
+        # Cheapest first is not always best, so try other orders too. Several small victims may cost
+        # more than one large victim. A large victim chosen first may also take its user down to the
+        # fair share, which protects the user's other tasks.
         supply = {each.unit: self._supply(each.unit, site, lacking) or 1e-9 for each in options}
         orders = (
             sorted(
@@ -328,10 +340,10 @@ class Search:
         return min((each for each in sets if each is not None), key=total_price, default=None)
 
     def _sharing_rules(self, site: Site) -> list[Site]:
-        """Return the agents whose tasks count against the same limits and guarantees as a site.
+        """Return the agents whose tasks count against the same limits and guarantees as `site`.
 
-        Victims on these agents help equally on every agent with room, so only one such agent
-        considers them.
+        Preempting those tasks frees quota, which helps equally wherever the new task runs. To avoid
+        repeated work, only the first `site` that asks gets the other agents.
         """
         if not self._model.rules.has_rules or self._roomy not in (None, site):
             return [site]
@@ -339,9 +351,9 @@ class Search:
         return [site, *islice((s for s in self._sites if s.pool is site.pool), _MAX_REMOTE)]
 
     def _is_left_to_rules(self, site: Site, options: Sequence[Choice]) -> bool:
-        """Return whether victims would make room, but a rule would still deny the task.
+        """Return whether a rule, such as quota, would deny the task even after preemption.
 
-        Also record if the task would delay a booked start.
+        If the task would delay a booked start, that obstacle is also recorded.
         """
         model, mark, obstacle = self._model, self._model.mark(), "nothing-free"
         for each in options if site.future is not None or model.rules.has_rules else ():
@@ -358,8 +370,8 @@ class Search:
         model, mark, picked = self._model, self._model.mark(), list[Choice]()
         fits = False
         for option in options:
-            # Check the right to preempt again, because each victim brings its owner closer to its
-            # share.
+            # Check the right to preempt again, because the earlier victims may have taken this user
+            # down to its fair share.
             choice = self._choice(option.unit, site, self._lacking(site)) if picked else option
             if choice is not None:
                 model.stop(choice.unit)
@@ -379,7 +391,7 @@ class Search:
         return picked
 
     def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
-        """Return a unit with its cause and price, or None if it is protected or does not help."""
+        """Evaluate a task or gang as a victim. Return None if it is protected or would not help."""
         model, task = self._model, unit.first
         if unit in self._spared or not self._helps(unit, lacking):
             return None
@@ -408,7 +420,7 @@ class Search:
         return Choice(unit, right.cause, Price(tier, *costs))
 
     def _harm(self, unit: Unit) -> int:
-        """Rank the harm of preempting a unit, from 0 to 4.
+        """Rank the harm to service availability of preempting a task or gang, from 0 to 4.
 
         Batch work is 0. A service instance is 1 if it is not ready, 2 if the service keeps its
         minimum without it, 3 if the service falls below its minimum, and 4 if it is the last ready
@@ -425,10 +437,10 @@ class Search:
         return 3 if ready_without(instances, stopped) else 4
 
     def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
-        """Return whether a unit runs in an advance reservation of another role, on another agent.
+        """Return whether `unit` runs in another role's advance reservation outside of `site`.
 
-        `site` itself needs no check, because the need could not use reserved resources that are
-        freed there.
+        `site` itself is not checked, because the waiting task could not use reserved resources that
+        are freed there anyway.
         """
         model, role = self._model, self._wait.contender.role
         agents = (model.site(task.agent_id).agent for task in unit.tasks)
@@ -446,7 +458,10 @@ class Search:
         return any(name in task.reusable.scalars for task in unit.tasks for name in lacking)
 
     def _costs(self, unit: Unit, site: Site) -> tuple[float, float, float] | None:
-        """Apply the victim policy to all members. A unit is spared if the policy fails."""
+        """Return a victim's `cost`, `deficit` and `work`, as defined in `Price`.
+
+        Returns None, which spares the victim, if the victim policy fails.
+        """
         model, first = self._model, unit.first
         total = model.policy.view.cluster_total()
         user = model.path(site.pool, first.framework_id, first.role)[-2]
@@ -464,10 +479,11 @@ class Search:
         return None if math.isnan(cost) else (cost, max(0.0, round(fraction - over, 9)), work)
 
     def _supply(self, unit: Unit, site: Site, lacking: Collection[str]) -> float:
-        """Score a unit by how much of each lacking resource it frees on an agent."""
+        """Score a victim by how much of each lacking resource it frees on an agent."""
         tasks = [task for task in unit.tasks if task.agent_id == site.agent.agent_id]
         size, wanted = self._wait.size, self._wait.need.resources
-        # No other task can supply a port or device that the need names.
+        # Favour a victim that holds a specific port or device that the waiting task requests,
+        # because no other victim can free it.
         items = Resources({}, wanted.ranges, wanted.sets)
         is_holder = bool(items) and any(overlap(items, task.reusable) for task in tasks)
         return is_holder * len(size) + sum(
@@ -475,10 +491,10 @@ class Search:
         )
 
     def _is_worth_starting_with(self, unit: Unit) -> bool:
-        """Return whether a unit may make room for several tasks, and may be the first victim."""
+        """Return whether `unit` may be preempted first, and could free enough for several tasks."""
         if unit.first.unit.service and unit not in self._permitted:
-            # This service instance may become a valid victim only after its owner's batch work is
-            # preempted.
+            # This service instance cannot be the first victim. It may become eligible only after
+            # its user's batch tasks are preempted.
             return False
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)

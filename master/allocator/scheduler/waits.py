@@ -1,4 +1,4 @@
-"""Track each need that has waiting units, with the state that carries over between passes."""
+"""Track each `Need` that has waiting tasks, and keep its state between scheduling passes."""
 
 from __future__ import annotations
 
@@ -15,19 +15,25 @@ from mesos_py.allocation import ClusterView, Need
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.resources import Resources
 
-# How long a need is ignored after its framework has left a ready booking unused.
+# How long the allocator ignores a `Need` after its framework has left booked resources unused.
 LAPSE_S: Final = 300.0
 
-# A pass examines at most this many of a framework's waiting needs that differ only by name. The
-# remaining needs move up as earlier needs start.
+# If a framework has many waiting `Need` entries that differ only by name, a scheduling pass
+# examines only this many. Later entries move up as earlier ones start.
 _MAX_ALIKE: Final = 100
 
-# The contender, the need's name and size, and an index that distinguishes otherwise equal keys.
+# Identifies a `Wait`: the framework and role, the `Need`'s name and task size, and an index that
+# distinguishes duplicates.
 _Key: TypeAlias = tuple[Contender, str, Resources, int]
 
 
 class Guess(NamedTuple):
-    """Demand that a plan infers: the units to reclaim next, and the tasks launched so far."""
+    """The demand that a resource plan infers for a framework that declares none.
+
+    Attributes:
+        need: The tasks for which to reclaim resources next.
+        launched: The number of tasks that the framework has launched so far.
+    """
 
     need: Need
     launched: int
@@ -35,28 +41,30 @@ class Guess(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Wait:
-    """A need with waiting units.
+    """A queue entry: a framework's `Need` for which some tasks have not started yet.
 
     Attributes:
-        count: The waiting units.
-        covered: The units that run.
-        is_guess: Whether the need is a `Guess`.
-        has_grown: Whether more units wait than at the last pass, which outdates earlier declines.
-        since_s: When the master first saw the need wait.
-        served_s: When a pass last found room for the same user's work during this wait.
-        entitled_s: Since when the need has been blocked although it is within its share.
-        paid: The units for which tasks were preempted, and which have not started yet.
-        preempted_s: When the last victim got notice, or infinity if no notice was needed.
-        freeing: The paid units whose victims have not exited yet.
-        deficit: What guarantees lacked before that preemption. The paid units need not repay it.
-        booked_s: When the need booked a start, which it keeps until a unit starts.
-        turn: The position of that booking in the last pass, which orders equal `booked_s`.
-        start_s: The booked start, if time limits make it certain.
+        count: The number of waiting tasks.
+        covered: The number of running tasks.
+        is_guess: Whether the demand was inferred instead of declared. See `Guess`.
+        has_grown: Whether more tasks wait than at the last scheduling pass. If so, the framework's
+            earlier declines are ignored.
+        since_s: When the master first saw the tasks waiting.
+        served_s: When any task of the same user was last placed while this entry was waiting.
+        entitled_s: Since when the tasks have been blocked despite being within their fair share.
+        paid: The number of waiting tasks for which other tasks were preempted.
+        preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
+        freeing: The number of `paid` tasks whose victims have not exited yet.
+        deficit: How far the free resources fell short of the unmet guarantees before the
+            preemption. The `paid` tasks may start despite this shortfall.
+        booked_s: When a future start was booked. The value is kept until a task starts.
+        turn: The position of that booking in the last pass, which breaks ties in `booked_s`.
+        start_s: The booked start time, if time limits make it certain.
         ready_s: Since when booked resources have been ready for the framework to use.
-        lapsed_until_s: Until when the need is ignored, because a ready booking went unused.
+        lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
-        agents: The agents of its last bookings. Passes try them first, so that bookings stay put.
-        behind: The names of the later needs of its kind that are not examined.
+        agents: The agents of the last bookings. They are tried first, to keep bookings stable.
+        behind: The names of equivalent needs that are queued behind this one and not examined.
     """
 
     contender: Contender
@@ -83,7 +91,7 @@ class Wait:
 
     @property
     def size(self) -> Quantities:
-        """The scalars of one task."""
+        """The scalar resources of one task."""
         return self.need.resources.scalars
 
     @property
@@ -93,7 +101,7 @@ class Wait:
 
     @property
     def is_short(self) -> bool:
-        """Whether the need's time limit is short enough to pause other work."""
+        """Whether the tasks' time limit is short enough that other tasks may be paused for them."""
         return (self.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S
 
     @property
@@ -106,11 +114,11 @@ class Wait:
 
     @property
     def kind(self) -> Hashable:
-        """A key shared by interchangeable needs. A pass skips the rest once one is blocked."""
+        """A key shared by interchangeable requests. If one is blocked, the others are skipped."""
         return self.contender, _kind_of(self.need, self.count)
 
     def update(self, need: Need, count: int, covered: int) -> None:
-        """Take the current counts, and settle the bookings of the units that have started."""
+        """Update the task counts, and clear the booking state of the tasks that have started."""
         started = max(covered - self.covered, 0 if self.is_guess else self.count - count, 0)
         if started and not need.gang:
             self.paid = max(self.freeing, self.paid - started)
@@ -122,28 +130,28 @@ class Wait:
         self.paid = min(self.paid, count)
 
     def lapse(self, now_s: float) -> None:
-        """Give up the bookings, and ignore the need for a while."""
+        """Give up the bookings, and exclude these tasks from scheduling for LAPSE_S."""
         self.lapsed_until_s = now_s + LAPSE_S
         self.paid, self.freeing, self.agents = 0, 0, ()
         self.booked_s = self.ready_s = self.entitled_s = math.inf
 
 
 class _Unmet(NamedTuple):
-    """A framework's waiting needs with their counts, and what they were computed from."""
+    """A cached result of `_first_waiting` for one framework, with the inputs that produced it."""
 
     inputs: tuple[Sequence[Need], Quantities, Mapping[str, int]]
     waiting: list[tuple[Need, int, list[str]]]
 
 
 class Waits:
-    """The waits of all frameworks that can receive resources."""
+    """The queue of waiting tasks, as `Wait` entries, of all frameworks that can get resources."""
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
         self._waits: dict[_Key, Wait] = {}
         self._unmet: dict[Contender, _Unmet] = {}
-        # Each framework's expected holdings. Lower actual holdings mean that a task has exited
-        # since the last refresh.
+        # The resources that each framework should hold if none of its tasks has exited since the
+        # last `refresh`.
         self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
@@ -161,7 +169,7 @@ class Waits:
         guesses: Mapping[Contender, Guess],
         on_failure: OnFailure,
     ) -> bool:
-        """Compare the needs with the holdings. Return whether any declared need has changed."""
+        """Recompute which tasks are waiting. Return whether any declared `Need` has changed."""
         before, self._waits, changed = self._waits, {}, False
         known, self._unmet = self._unmet, {}
         expected, self._expected = self._expected, {}
@@ -172,8 +180,8 @@ class Waits:
                 on_failure(contender.framework_id, error)
                 continue
             if not covers(held, expected.get(contender, {})):
-                # A task has exited and its need is unknown, so the launch counts are no longer
-                # valid.
+                # A task has exited, and there is no record of which `Need` it served. The per-need
+                # launch counts may now be too high, so discard them.
                 contender.launched.clear()
             self._expected[contender] = dict(held)
             inputs = contender.needs, dict(held), dict(contender.launched)
@@ -202,7 +210,7 @@ class Waits:
         return changed or any(not wait.is_guess for wait in before.values())
 
     def claimed(self, contender: Contender, need_name: str, amounts: Quantities) -> None:
-        """Record that a transaction has launched a task for a need."""
+        """Record that a transaction has launched a task for the `Need` named `need_name`."""
         if contender.needs and need_name:
             contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
             add(self._expected.setdefault(contender, {}), amounts)
@@ -217,10 +225,10 @@ class Waits:
 def _first_waiting(
     needs: Sequence[Need], held: Quantities, launched: Mapping[str, int]
 ) -> list[tuple[Need, int, list[str]]]:
-    """Return the waiting needs that a pass should examine.
+    """Return each `Need` with waiting tasks that a scheduling pass should examine.
 
-    Each entry has the need, its number of waiting units, and the names of the similar needs that
-    are queued behind it and not examined.
+    Each entry has the need, its number of waiting tasks, and the names of equivalent needs that are
+    queued behind it because of `_MAX_ALIKE`.
     """
     found: list[tuple[Need, int, list[str]]] = []
     alike: dict[Hashable, list[list[str]]] = {}
@@ -237,7 +245,7 @@ def _first_waiting(
 
 
 def _kind_of(need: Need, count: int) -> Hashable:
-    """Return what makes two needs of a framework interchangeable."""
+    """Return a key that is equal for a framework's interchangeable `Need` declarations."""
     size = need.resources, count if need.gang else 1, need.max_task_s
     where = need.agent_id, need.where, need.per_agent, need.same, need.same_is_preferred
     return size, where, need.priority, need.service, need.preemptible, need.surge

@@ -1,8 +1,9 @@
-"""Apply advance reservations and maintenance, which book an agent for a period.
+"""Withhold resources for windows: the periods of advance reservations and maintenance.
 
-Suppose that 6 of an agent's 8 CPUs are reserved for a role from noon, and that a task of 4 CPUs
-reaches its time limit at eleven. That task supplies 4 of the 6 CPUs, so the window keeps 2 of the
-free CPUs from any task that may still run at noon. A task that ends by noon can use all of them.
+Suppose that 6 of an agent's 8 CPUs are reserved for a role from noon, and that a task with 4 CPUs
+reaches its time limit at eleven. That task will free 4 of the 6 reserved CPUs. The other 2 must
+come from the free CPUs, so they are withheld from any task that may still run at noon. A task that
+ends by noon can use all free CPUs.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from mesos_py.policy import is_under
 
 
 class Load(NamedTuple):
-    """Resources that a role holds on an agent, and when it releases them at the latest."""
+    """Resources that a role holds on an agent, and the latest time at which they will be freed."""
 
     role: str
     amounts: Quantities
@@ -35,7 +36,7 @@ def amounts_of(window: Window, agent: AgentRow) -> Quantities:
 
 
 def in_the_way(agent: AgentRow, role: str, ends_s: float, now_s: float) -> list[Window]:
-    """Return the maintenance and other roles' reservations that a task would run into.
+    """Return the maintenance and other roles' reservations that block a task ending at `ends_s`.
 
     `ends_s` is infinite for a task without a time limit.
     """
@@ -54,20 +55,21 @@ def lie_ahead(agent: AgentRow, role: str, now_s: float) -> bool:
 
 
 def open_to(agent: AgentRow, role: str, now_s: float, notice_s: float) -> list[Window]:
-    """Return a role's reservations that have started, or will within the notice period."""
+    """Return a role's advance reservations that are active or start within `notice_s`."""
     return [w for w in agent.windows if is_for(w, role) and w.start_s - notice_s <= now_s < w.end_s]
 
 
 def unused(
     agent: AgentRow, windows: Iterable[Window], loads: Sequence[Load], time_s: float
 ) -> dict[str, int]:
-    """Return the resources of `windows` that their roles' tasks will not be using at `time_s`."""
+    """Return the resources of `windows` that the reserving roles leave idle at `time_s`."""
     by_role: dict[str, dict[str, int]] = {}
     for window in windows:
         add(by_role.setdefault(window.role, {}), amounts_of(window, agent))
     found: dict[str, int] = {}
     left = {n: load.amounts for n, load in enumerate(loads) if load.until_s > time_s}
-    # Subroles go first, and a task that fills their window does not also fill an ancestor's.
+    # Reverse order puts subroles first. A task that counts towards a subrole's reservation must not
+    # also count towards an ancestor role's reservation.
     for role in sorted(by_role, reverse=True):
         amounts = by_role[role]
         for number, held in left.items() if role else ():
@@ -80,7 +82,7 @@ def unused(
 def kept_by(
     agent: AgentRow, windows: Sequence[Window], loads: Sequence[Load], now_s: float
 ) -> dict[str, int]:
-    """Return how much of an agent's free resources must stay free for some windows."""
+    """Return the free resources to withhold on an agent for reservations and maintenance."""
     kept: dict[str, int] = {}
     for time_s in {max(now_s, each.start_s) for each in windows}:
         together = [each for each in windows if each.start_s <= time_s < each.end_s]
@@ -93,7 +95,7 @@ def kept_by(
 
 
 def describe(windows: Iterable[Window], now_s: float) -> str:
-    """Describe what an agent is booked for, and which time limit would end before that."""
+    """Describe the earliest reservation or maintenance, and a time limit that would avoid it."""
     first = min(windows, key=lambda each: each.start_s)
     what = f"advance reservation {first.name!r}" if first.role else "maintenance"
     left_s = first.start_s - now_s
@@ -106,7 +108,7 @@ def describe(windows: Iterable[Window], now_s: float) -> str:
 
 
 class Timeline:
-    """The agents that have windows, and the times at which those windows change the rules."""
+    """The agents with advance reservations or maintenance, and when their restrictions change."""
 
     def __init__(self, notice_s: float) -> None:
         self.agents: dict[str, AgentRow] = {}
@@ -127,7 +129,10 @@ class Timeline:
         return self._changes[0][0] if self._changes else None
 
     def advance(self, now_s: float) -> list[str]:
-        """Return the agents on which a window has closed, started or ended since the last call."""
+        """Return the agents whose reservations or maintenance changed phase since the last call.
+
+        For example, a reservation's lead time has begun, or the reservation has started or ended.
+        """
         changed = []
         while self._changes and self._changes[0][0] <= now_s:
             agent = self.agents.get(heapq.heappop(self._changes)[1])

@@ -1,5 +1,6 @@
 """Front-end processes, which serve the gRPC connections of a large cluster (decision 17).
 
-The scheduling process runs `pool`, `process`, `remote_calls` and `remote_links`. A front end runs
-`child`, `sockets`, `child_calls` and `child_links`. `channel` defines the records between the two.
+The master's main process, called the scheduling process, runs the modules `pool`, `process`,
+`remote_calls` and `remote_links`. Each front end runs `child`, `sockets`, `child_calls` and
+`child_links`. The `channel` module defines the messages that the processes exchange.
 """

@@ -9,7 +9,7 @@ from master.compiled import loader
 
 
 def main() -> None:
-    """Run a front end. The arguments are the master's build and two inherited descriptors."""
+    """Run a front end. `sys.argv` has the master's `BUILD` string and two socket descriptors."""
     # Ignore stop signals. A service manager may signal every process, but the front ends must keep
     # running until the master has drained them.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):

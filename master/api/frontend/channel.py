@@ -17,15 +17,17 @@ from mesos_py.version import VERSION
 
 Record: TypeAlias = tuple[Any, ...]
 
-# A front end exits with OTHER_BUILD_STATUS if its first argument differs from its own BUILD. Future
-# versions must keep that rule, because the package may be upgraded under a running master.
+# The master passes its BUILD as a front end's first argument. If the front end's own BUILD differs,
+# it exits with OTHER_BUILD_STATUS. Future releases must keep this check, because the package may be
+# upgraded while a master is running.
 BUILD: Final = f"{VERSION}-{sys.implementation.cache_tag}"
 OTHER_BUILD_STATUS: Final = 3
 HEARTBEAT_S: Final = 1.0
 # Linux passes at most 253 descriptors in one message.
 MAX_SOCKETS: Final = 250
 
-# Records for a front end, with their arguments.
+# The kinds of record that the scheduling process sends to a front end. Each trailing comment lists
+# the record's arguments.
 START: Final = 0  # log level, log format
 CERTIFICATES: Final = 1  # authorities, certificate, key, verification mode
 ACCEPT: Final = 2  # none; a message with sockets is waiting on the second socket pair
@@ -42,7 +44,7 @@ NEXT_INPUT: Final = 12  # none
 FINISH_LINK: Final = 13  # link, trailer
 END_TERM: Final = 14  # trailer, whether to send the queued events first
 
-# Records for the scheduling process.
+# The kinds of record that a front end sends to the scheduling process, with their arguments.
 STATUS: Final = 20  # total of closed sockets, whether the front end is overloaded
 HANDSHAKE_FAILED: Final = 21  # peer, reason
 HANDSHAKES_WAITING: Final = 22  # none
@@ -84,17 +86,18 @@ class Channel:
         self._buffer = memoryview(bytearray(_READ_BYTES))
         self._blocked = False
         self.closed = False
-        # The owner increments this for each heartbeat interval, and any input resets it.
+        # The number of heartbeat intervals without input. The channel's user increments the count,
+        # and any input resets it.
         self.silent_beats = 0
         self._loop.add_reader(connected, self._read)
 
     @property
     def unsent_bytes(self) -> int:
-        """The size of the output that waits for the other process to read."""
+        """The number of buffered bytes that could not be written to the socket yet."""
         return len(self._unsent)
 
     def send(self, *record: object) -> None:
-        """Send a record together with the others of this loop iteration."""
+        """Queue a record. All records from one event loop iteration are sent together."""
         if not self._records:
             self._loop.call_soon(self._flush)
         self._records.append(record)

@@ -1,7 +1,8 @@
-"""A front-end process: TLS and HTTP/2 for the sockets that the master passes to it.
+"""A front-end process, which handles TLS and HTTP/2 on sockets that the master passes to it.
 
-A front end makes no decision about a caller. It reports each new stream, and leaves the stream's
-data undecoded until the scheduling process has refused it or accepted it as a call or a link.
+A front end does not authenticate or authorize callers. It reports each new stream to the scheduling
+process. The stream's data stays undecoded until that process refuses the stream, or accepts it as a
+single call or as a link (a long-lived scheduler or agent stream).
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ def run(channel_descriptor: int, sockets_descriptor: int) -> None:
 
 
 class _Client:
-    """The listener of one connection, which also chooses the connection's poller."""
+    """The event handler for one client connection. It also chooses the connection's `Poller`."""
 
     __slots__ = ("_number", "_server", "_transport", "calls", "has_link")
 
@@ -93,16 +94,17 @@ class _Client:
         self._server.master.send(channel.DISCONNECTED, self._number)
 
     def choose_poller(self) -> None:
-        """Use the batching poller if the connection has a link and no active call.
+        """Poll in batches if the connection has a scheduler or agent stream and no other call.
 
-        Batching would delay every round trip of a handshake or an upload.
+        Other connections are polled at once, because batching would delay every round trip of a
+        handshake or an upload.
         """
         is_paced = self.has_link and not self.calls
         self._transport.move_to(self._server.paced if is_paced else self._server.prompt)
 
 
 class ChildServer:
-    """The state of a front end, and the handlers of the master's records."""
+    """The state of a front-end process, and its handlers for messages from the master."""
 
     def __init__(self, records: socket.socket, sockets: socket.socket) -> None:
         self._loop = asyncio.get_running_loop()
@@ -176,7 +178,10 @@ class ChildServer:
         self._stopping.add_done_callback(lambda _: self._exit(0))
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Exit after a bug. Peers recover from a lost connection, but not from a skipped record."""
+        """Exit the process after an unhandled exception.
+
+        Continuing could drop a message. Peers recover from a lost connection, but not from that.
+        """
         loop.default_exception_handler(context)
         self._exit(1)
 
@@ -188,7 +193,7 @@ class ChildServer:
     # --- Connections -----------------------------------------------------------------------------
 
     def _load_certificates(self, ca: bytes | None, cert: bytes, key: bytes, clients: int) -> None:
-        """Use the master's copy of the certificates, because the files may have changed since."""
+        """Load the certificates sent by the master, because the files may have changed since."""
         with contextlib.ExitStack() as stack:
 
             def in_memory(content: bytes) -> Path:

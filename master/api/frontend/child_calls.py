@@ -1,4 +1,4 @@
-"""A front end's side of a call with a single request, which the scheduling process serves."""
+"""Relay a single-request gRPC call between a front end's client and the scheduling process."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from master.api.http2.stream import Stream
 
 
 class ChildCall:
-    """The receiver of a call's stream. `remote_calls.RemoteStream` is its counterpart."""
+    """The front end's side of one gRPC call. `remote_calls.RemoteStream` is the master's side."""
 
     def __init__(self, number: int, stream: Stream, master: Channel) -> None:
         self._number = number
@@ -23,7 +23,8 @@ class ChildCall:
 
     def received(self, message: bytes) -> bool:
         self._requests += 1
-        # A second request makes the call fail, so later ones need not be passed on.
+        # Forward at most two requests. The call allows only one, so the second already makes it
+        # fail.
         if self._requests <= 2:
             self._master.send(channel.REQUEST, self._number, message)
         return True

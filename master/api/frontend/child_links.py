@@ -1,8 +1,9 @@
-"""A front end's side of the scheduler and agent streams of one leader term.
+"""A front end's side of the scheduler and agent streams (links) of one leader term.
 
-Input goes to the scheduling process in rounds, and each link gets one share of a round. For
-example, if a scheduler sends 1 MB of calls while an agent sends one update, the next round has the
-update and the first 4 KB of calls. The other calls wait here, and flow control slows the scheduler.
+Input goes to the scheduling process in batches called rounds, and each link has a byte quota per
+round. For example, if a scheduler sends 1 MB of calls while an agent sends one update, the next
+round has the update and the first 4 KB of calls. The other calls wait here, and flow control slows
+the scheduler.
 """
 
 from __future__ import annotations
@@ -27,20 +28,20 @@ from mesos_py.transport.outbox import Outbox
 
 log = logs.get("master.links")
 
-# The input limits per round, for one link and for all links. The message that reaches either limit
-# is still included.
+# One batch of input holds up to SHARE_BYTES from each stream, and ROUND_BYTES in total. The message
+# that reaches either limit is still included.
 SHARE_BYTES: Final = 4096
 ROUND_BYTES: Final = 1024 * 1024
-# Added to the size of each message, so that empty messages count too.
+# Added to each message's size, so that empty messages also count towards the limits above.
 _OVERHEAD_BYTES: Final = 16
 
 
 class Round:
-    """The input that is being collected. See `remote_links.Input` for the lists."""
+    """The next input batch for the scheduling process. See `remote_links.Input` for its lists."""
 
     def __init__(self, number: int) -> None:
         self.number = number
-        # When the first input arrived, or 0 while the round is empty.
+        # When the batch's first input arrived, or 0 while the batch is empty.
         self.since_s = 0.0
         self.size_bytes = 0
         self.agents: list[int] = []
@@ -53,7 +54,10 @@ class Round:
 
 
 class ChildLinks:
-    """The links of one term. `remote_links.RemoteLinks` is the counterpart."""
+    """A front end's scheduler and agent streams during one leader term.
+
+    `remote_links.RemoteLinks` is the counterpart in the scheduling process.
+    """
 
     def __init__(self, master: Channel, term: int, max_items: int, max_bytes: int) -> None:
         self._master = master
@@ -62,20 +66,20 @@ class ChildLinks:
         self.max_bytes = max_bytes
         self.links: dict[int, ChildLink] = {}
         self.round = Round(0)
-        # The links with a backlog, in the order of their turns.
+        # The streams whose input did not fit into a batch, in round-robin order.
         self.waiting: deque[ChildLink] = deque()
         self.agent_tail = b""
-        # Whether the scheduling process has asked for the next round.
+        # Whether the scheduling process has asked for the next batch of input.
         self._wanted = True
 
     def open(self, number: int, stream: Stream, is_agent: bool) -> None:
-        """Turn a postponed stream into a link, even if the peer has closed the stream since."""
+        """Start reading an accepted scheduler or agent stream, even if the peer has closed it."""
         link = ChildLink(self, number, stream, is_agent)
         self.links[number] = link
         stream.resume(link)
 
     def begin_round(self) -> Round:
-        """Return the current round, and arrange for it to be sent."""
+        """Return the current input batch, and schedule sending it if the master is ready."""
         current = self.round
         if not current.since_s:
             current.since_s = time.monotonic()
@@ -84,7 +88,7 @@ class ChildLinks:
         return current
 
     def next_input(self) -> None:
-        """Send the next round as soon as there is input."""
+        """Handle the master's request for the next input batch, which is sent once non-empty."""
         self._wanted = True
         self._send_round()
 
@@ -110,7 +114,10 @@ class ChildLinks:
             self.waiting.popleft().take_turn()
 
     def output(self, numbers: list[int], events: list[bytes | None], agent_tail: bytes) -> None:
-        """Send each link its events in one message. None closes a link after its earlier events."""
+        """Send `events[i]` to stream `numbers[i]`, combining each stream's events in one message.
+
+        An event of None closes the stream after its earlier events.
+        """
         self.agent_tail = agent_tail
         by_link: dict[int, list[bytes]] = {}
         for index, number in enumerate(numbers):
@@ -128,12 +135,12 @@ class ChildLinks:
                 link.send(framed)
 
     def finish(self, number: int, trailer: bytes) -> None:
-        """Close a link, discarding its queued events."""
+        """Close a scheduler or agent stream, discarding its queued events."""
         if (link := self.links.get(number)) is not None:
             link.finish(trailer)
 
     def end(self, trailer: bytes, drain: bool) -> None:
-        """Close all links, sending their queued events first if `drain` is set."""
+        """Close all scheduler and agent streams. With `drain`, send their queued events first."""
         for link in list(self.links.values()):
             # The end of a term must not count against the peer's reset budget.
             link.stream.answered = True
@@ -164,13 +171,15 @@ class ChildLink:
         self._number = number
         self.stream = stream
         self._is_agent = is_agent
-        # The last round with input from this link, and how much of its share the link used.
+        # The number of the last `Round` with input from this stream, and the bytes that the stream
+        # added to that round.
         self._round = -1
         self._used_bytes = 0
-        # Input that waits for a later round, and output that waits for the peer.
+        # `_backlog` has input that waits for a later batch. `_queue` has output that the peer is
+        # not ready to receive.
         self._backlog: deque[bytes] | None = None
         self._queue: Outbox[bytes] | None = None
-        # Set once the link accepts no more events.
+        # The gRPC trailer that will end the stream. Once it is set, new events are dropped.
         self._trailer: bytes | None = None
         self._gone = False
 
@@ -204,7 +213,7 @@ class ChildLink:
         return True
 
     def take_turn(self) -> None:
-        """Move a share of the backlog into the current round."""
+        """Move queued input into the current batch, up to this stream's byte quota."""
         backlog = self._backlog
         if backlog is None:
             return
@@ -229,7 +238,8 @@ class ChildLink:
 
     def gone(self) -> None:
         self._gone, self._trailer, self._queue = True, frames.OK, None
-        # The backlog goes first, because it may contain a TEARDOWN.
+        # Report the stream as closed only after its queued input is delivered, because that input
+        # may contain a TEARDOWN call.
         if self._backlog is None and self._owner.links.pop(self._number, None) is not None:
             self._owner.begin_round().closed.append(self._number)
 
@@ -275,7 +285,7 @@ class ChildLink:
         self.writable()
 
     def finish(self, trailer: bytes) -> None:
-        """Finish the stream now, discarding its backlog and its queued events."""
+        """Finish the stream now, discarding its queued input and output."""
         self.stream.finish(trailer)
         while self._backlog:
             self._release(self._backlog.popleft())

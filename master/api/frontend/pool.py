@@ -29,7 +29,7 @@ class FrontEndPool:
         self._threshold = threshold
         self._log_format = log_format
         self._loop = asyncio.get_running_loop()
-        # By slot, which labels the metrics.
+        # The running front ends by slot number. The number is used as a metrics label.
         self.running: dict[int, FrontEnd] = {}
         self.failures = 0
         self._failed_s = self._retry_s = -math.inf
@@ -42,7 +42,7 @@ class FrontEndPool:
             return False
         self._start_missing()
         chosen = min(self.running.values(), key=lambda each: each.connections, default=None)
-        # A front end inherits this process's limit.
+        # A front end inherits this process's open file limit, so the local value applies to it too.
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if chosen is None or chosen.connections >= limit - RESERVED_DESCRIPTORS:
             return False

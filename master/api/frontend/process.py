@@ -1,4 +1,4 @@
-"""The master's handle on one front-end process: its start, its records and its end."""
+"""Start one front-end process, handle its messages in the master, and stop it."""
 
 from __future__ import annotations
 
@@ -27,22 +27,24 @@ log = logs.get("master.front")
 
 # -P keeps the working directory off the import path.
 COMMAND: Final = (sys.executable, "-P", "-m", "master.api.frontend")
-# Timeouts count heartbeats, so a pause of the master does not expire them.
+# These timeouts count heartbeats instead of seconds. If the master itself stalls, it therefore does
+# not mistake a healthy front end for a hung one.
 START_BEATS: Final = 30
 HUNG_BEATS: Final = 10
-# A front end with more than MAX_UNSENT_BYTES waiting for it counts as hung after only FULL_BEATS
-# heartbeats.
+# If more than MAX_UNSENT_BYTES are queued for a front end, it counts as hung after only FULL_BEATS
+# missed heartbeats.
 MAX_UNSENT_BYTES: Final = 256 * 1024 * 1024
 FULL_BEATS: Final = 3
 _RETRY_S: Final = 0.05
-# Time that a process gets to exit by itself, so that the log shows its own exit status.
+# How long a front end gets to exit before it is killed, so that its real exit status is logged.
 _EXIT_S: Final = 2.0
 
 
 class FrontEnd:
-    """One run of a front-end process. Creating it raises OSError.
+    """The master's handle on one front-end process. The constructor may raise OSError.
 
-    `on_end` is called once when the process stops serving. The callback must take over `waiting`.
+    `on_end` is called once when the process stops serving. That callback must take over the sockets
+    in `waiting`, which the process never received.
     """
 
     def __init__(
@@ -82,7 +84,7 @@ class FrontEnd:
 
     @property
     def connections(self) -> int:
-        """The number of open sockets, including those that closed since the last heartbeat."""
+        """The number of connections. Closed ones count until the front end's next heartbeat."""
         return self._added_sockets - self._closed_sockets
 
     def add(self, accepted: socket.socket) -> None:
@@ -128,7 +130,7 @@ class FrontEnd:
         self._timer = self._loop.call_later(channel.HEARTBEAT_S, self._beat)
 
     async def stop(self, grace_s: float) -> None:
-        """Let the process close its connections as `ConnectionSet.close` does, then end it."""
+        """Stop the front end, giving it `grace_s` to drain as in `ConnectionSet.close`."""
         try:
             if self.started:
                 self._pass_sockets()
@@ -176,8 +178,8 @@ class FrontEnd:
     def _received(self, records: list[Record]) -> None:
         was_idle = not self._records
         for record in records:
-            # Handle link input at once, so that connected peers do not wait behind thousands of new
-            # logins.
+            # Handle input from connected schedulers and agents at once, so that it does not wait
+            # while thousands of new streams are authenticated.
             if record[0] == channel.INPUT:
                 self._input(*record[1:])
             else:
@@ -238,11 +240,12 @@ class FrontEnd:
         try:
             streams = await self._server.wait_for_streams()
         except NotLeader as error:
-            # A redirect must not count against the peer's reset budget.
+            # Mark the stream as answered, so that the redirect does not count towards the peer's
+            # limit on HTTP/2 stream resets.
             stream.answered = True
             stream.finish(trailer_of(error))
             return
-        # The login may have been revoked during the wait.
+        # Authenticate again, because the credentials may have been revoked during the wait.
         routed = self._server.route(stream, path, authorization)
         if isinstance(routed, LinkRequest) and not self._ended.is_set():
             self._open_link(streams, stream, routed)
@@ -261,7 +264,7 @@ class FrontEnd:
 
 
 def _spawn() -> tuple[subprocess.Popen[bytes], socket.socket, socket.socket]:
-    """Start a process, and return it with the socket pairs for records and for connections."""
+    """Start a front end. Return the process, its message socket and its fd-passing socket."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as on_error:
         ours, descriptors = [], []
         for _ in range(2):

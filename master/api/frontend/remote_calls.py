@@ -1,4 +1,4 @@
-"""The scheduling process's stand-ins for the connections and calls in a front end."""
+"""Proxies in the scheduling process for the connections and gRPC calls of a front end."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from master.api.http2.frames import PREFIX_BYTES
 from master.api.http2.stream import Receiver
 from mesos_py.transport import rpc
 
-# A call pauses while this much of its output has not reached its stream.
+# The flow control window. A call stops sending while the front end has this many bytes of its
+# responses still to write.
 WINDOW_BYTES: Final = 256 * 1024
 
 
@@ -37,7 +38,7 @@ class RemoteStream:
         self._unwritten_bytes = 0
 
     def begin(self, receiver: Receiver) -> None:
-        """Accept the call, so that the front end passes on its request."""
+        """Accept the call, so that the front end forwards the client's request."""
         self._receiver, self._begun = receiver, True
         self._front_end.send(channel.BEGIN_CALL, self.number, self.max_message_bytes)
 
@@ -48,7 +49,7 @@ class RemoteStream:
         return not self.done and self._unwritten_bytes < WINDOW_BYTES
 
     def wait(self) -> None:
-        """Do nothing, because `written` always wakes the receiver."""
+        """Do nothing: `written` always calls `Receiver.writable`, without being asked to."""
 
     def send(self, message: bytes) -> None:
         self._unwritten_bytes += len(message) + PREFIX_BYTES
@@ -68,7 +69,7 @@ class RemoteStream:
     # --- Records from the front end --------------------------------------------------------------
 
     def request(self, message: bytes | None) -> None:
-        """Deliver a request, or with None, the end of the requests."""
+        """Deliver a request to the receiver. None means that the client has half-closed."""
         if self._receiver is None:
             return
         if message is None:
@@ -77,7 +78,7 @@ class RemoteStream:
             self._receiver.received(message)
 
     def written(self, size: int) -> None:
-        """Return `size` bytes to the call's window."""
+        """Reopen the flow control window by the `size` bytes that the front end has written."""
         self._unwritten_bytes -= size
         if self._receiver is not None:
             self._receiver.writable()

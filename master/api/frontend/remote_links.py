@@ -1,7 +1,7 @@
-"""The scheduling process's side of the links that one front end serves in one leader term.
+"""The scheduling process's side of one front end's scheduler and agent streams (links).
 
-Messages arrive and leave in flat lists. Handling a message touches no transport object of its link,
-because in a large cluster each such access is a cache miss.
+Messages for all streams arrive and leave in flat lists. This avoids accessing a per-stream
+transport object for each message, which would cause a CPU cache miss in a large cluster.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ SLICE_BYTES: Final = 16 * 1024
 
 @dataclass(slots=True)
 class Input:
-    """One round of input. The front end sends nothing for a link after listing it as closed."""
+    """One batch of input from a front end. No later batch mentions a stream listed in `closed`."""
 
     # The monotonic time at which the first input reached the front end.
     since_s: float
@@ -45,14 +45,17 @@ class Input:
     closed: list[int]
     # The number of peers that were disconnected for reading too slowly.
     overflows: int = 0
-    # Whether the links in `closed` ended because the front end did.
+    # Whether the streams in `closed` ended because the front-end process died.
     crashed: bool = False
     # The number of messages that have been handled.
     position: int = 0
 
 
 class RemoteLinks:
-    """The links of one front end and term. `child_links.ChildLinks` is the counterpart."""
+    """The scheduler and agent streams that one front end serves during one leader term.
+
+    `child_links.ChildLinks` is the counterpart in the front end.
+    """
 
     def __init__(self, front_end: Channel, term: int, streams: Streams, guard: Guard) -> None:
         self.streams = streams
@@ -61,9 +64,11 @@ class RemoteLinks:
         self._shell = streams.agents.shell
         self._links = streams.agents.links
         self._outlet = self._links.add_outlet(self)
-        # By link: its handler, the peer's address, and the function that stops watching its login.
+        # By link number: the stream's handler, the peer's address, and a function that stops
+        # watching for revocation of the peer's credentials.
         self._open: dict[int, tuple[StreamHandler, str, Callable[[], None]]] = {}
-        # Links that this process has closed. Their remaining input is ignored.
+        # The streams that this process has closed. Input that is still in transit for them is
+        # ignored.
         self._closing: set[int] = set()
         self._inputs: deque[Input] = deque()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -72,7 +77,7 @@ class RemoteLinks:
         front_end.send(channel.BEGIN_TERM, term, self._links.max_items, self._links.max_bytes)
 
     def open(self, stream: int, peer: str, caller: Caller, is_agent: bool) -> None:
-        """Accept an authenticated stream as a new link."""
+        """Accept an authenticated scheduler or agent stream, and assign it a link number."""
         link = self._links.open_remote(self._outlet)
         handler = self.streams.agents if is_agent else self.streams.schedulers
         self._open[link] = handler, peer, self._guard.track(caller, partial(self._revoked, link))
@@ -80,13 +85,13 @@ class RemoteLinks:
         self._front_end.send(channel.BEGIN_LINK, stream, link, is_agent)
 
     def front_end_lost(self) -> None:
-        """Disconnect all links, after the input that has already arrived."""
+        """Disconnect all of the front end's streams, after handling the input already received."""
         self.receive(Input(time.monotonic(), [], [], 0, [], list(self._open), crashed=True))
 
     # --- Input -----------------------------------------------------------------------------------
 
     def receive(self, batch: Input) -> None:
-        """Handle a round of input, over several loop iterations if necessary."""
+        """Handle a batch of input, over several event loop iterations if necessary."""
         self._links.overflows += batch.overflows
         self._inputs.append(batch)
         if len(self._inputs) == 1:
@@ -95,7 +100,7 @@ class RemoteLinks:
 
     def _begin_input(self) -> None:
         self._shell.fair_queue.waiting_since[self] = self._inputs[0].since_s
-        # Request the next round now, so that it arrives while the current round is handled.
+        # Request the next batch now, so that it arrives while the current batch is handled.
         self._front_end.send_now(channel.NEXT_INPUT)
 
     def _run(self) -> None:
