@@ -24,7 +24,7 @@ MAX_SECRET_BYTES: Final = 64 << 10
 
 
 class Request(NamedTuple):
-    """The body of an apply, warnings about the job, and the job file that it comes from."""
+    """The body of an apply request, with warnings about the job and the path of its job file."""
 
     body: Json
     warnings: list[str]
@@ -34,8 +34,8 @@ class Request(NamedTuple):
 def read_requests(file: str) -> list[Request]:
     """Build the apply requests for a file, a directory, or stdin for "-". Raises InvalidValue.
 
-    A job follows those that it depends on. Each request comes with warnings, such as about the
-    secrets that are not available locally.
+    Each job is listed after the jobs that it depends on. Each request comes with warnings, for
+    example about secrets that are not available locally.
     """
     files = [file]
     notes: list[str] = []
@@ -69,9 +69,10 @@ def read_one(
     *,
     is_submission: bool,
 ) -> Request:
-    """Build the request for a job's fields, or for a file with one job. Raises InvalidValue.
+    """Build an apply request from a mapping of job fields, or from a file with one job.
 
-    `known` names the secrets whose values the caller has, such as "secret_env.TOKEN".
+    `known` names the secrets whose values the caller already has, such as "secret_env.TOKEN".
+    Raises InvalidValue.
     """
     if isinstance(source, Mapping):
         file, job, strays = "-", dict(source), list[str]()
@@ -84,7 +85,8 @@ def read_one(
         strays = toml_text.stray_fields(job, toml_text.sections(text))
     if not is_submission:
         return Request(*_request(job, file, strays, known), file)
-    # The name of a submission is optional, and can be any text.
+    # The name of a submission is optional, and can be any text. Validate the job under a
+    # placeholder name.
     valid = {"type": "batch"} | job | {"name": "job"}
     body, warnings = _request(valid, file, strays, known, is_new=True)
     body["job"]["name"] = job.get("name", "job" if file == "-" else Path(file).stem)
@@ -92,12 +94,15 @@ def read_one(
 
 
 def _job_files(directory: Path) -> tuple[list[str], list[str]]:
-    """Return the TOML files that are not the data of a job, and warnings about doubtful cases."""
+    """Return the job files in a directory, and warnings about skipped files that might be jobs.
+
+    A TOML file is skipped if a job ships the file as data.
+    """
     files = sorted(map(str, directory.glob("[!.]*.toml")))
     is_job: dict[str, bool] = {}
     shipped: set[str] = set()
     for file in files:
-        # The caller reports the errors of the files that turn out to be jobs.
+        # Ignore errors here. If the file is a job, the caller parses it again and reports them.
         with contextlib.suppress(InvalidValue):
             content = toml_text.parse(
                 toml_text.decode(_read_bytes(file, MAX_FILE_BYTES), file), file
@@ -134,7 +139,7 @@ def _shipped_by(job: Json, file: str) -> list[str]:
 
 
 def _jobs_in(content: Json) -> list[tuple[str, Json]]:
-    """Return each job of a file, and the prefix of its fields in errors."""
+    """Return each job in a file with its field prefix for errors, such as `job[0].`."""
     if content.keys() == {"job"} and isinstance(content["job"], list):
         return [(f"job[{position}].", job) for position, job in enumerate(content["job"])]
     return [("", content)]
@@ -151,7 +156,8 @@ def _parents_first(jobs: list[Json]) -> list[str]:
             spec.after,
             [*spec.after, *sorted(read - {spec.name})],
         )
-    # Unlike `after`, templates may name each other in a cycle.
+    # The templates of jobs may refer to each other in a cycle. In that case, order the jobs by
+    # `after` alone.
     with contextlib.suppress(CycleError):
         return list(TopologicalSorter(graph).static_order())
     try:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 MAX_TASKS: Final = 200_000
-# A submission is the first run of its job.
+# The run number of a submission, which is always the first run of its job.
 SUBMITTED_RUN: Final = 1
 _FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
 # Successive history searches overlap by this much, to catch task exits that are reported late.
@@ -38,7 +38,8 @@ class LogTask(NamedTuple):
     task_id: str
     framework_id: str
     agent_id: str
-    # A live state of the jobs API, or "ended". A "starting" task has no process yet.
+    # The state that the jobs API reports for a live task, or "ended". A "starting" task has no
+    # process yet.
     state: str
 
 
@@ -57,7 +58,7 @@ class TaskFinder:
         self.gaps: list[str] = []
 
     def find(self, job: Json) -> list[LogTask]:
-        """Return the job's tasks. Ended ones that an earlier call returned may be left out."""
+        """Return the job's tasks. Ended tasks that an earlier call returned may be omitted."""
         found = {}
         for key in ("tasks", "ended"):
             for row in job[key]:
@@ -70,8 +71,8 @@ class TaskFinder:
         if job["type"] != "batch":
             for task_id in self._running([e for e in found.values() if e.state == "starting"]):
                 found[task_id] = found[task_id]._replace(state="running")
-        # The status lists only the last few ended tasks. Search the history unless that list
-        # overlaps the previous list, in which case no task was missed.
+        # The job's status lists only the last few ended tasks. If that list overlaps the list from
+        # the previous call, no task was missed. Otherwise, search the task history.
         has_news = job["ended"] and not any(each in self._ended for each in job["ended"])
         if has_news or job.get("state") == "deleted":
             found |= {each.task_id: each for each in self._search(job)}
@@ -79,7 +80,7 @@ class TaskFinder:
         return sorted(found.values())
 
     def _running(self, starting: list[LogTask]) -> set[str]:
-        """Return the IDs of the tasks that already run, and only await their health check."""
+        """Return the IDs of the "starting" tasks that are running but await a health check."""
         few = len(starting) <= _MAX_LOOKUPS
         queries = {(each.framework_id, each.task_id if few else None) for each in starting}
         tasks = (task for query in queries for task in self._client.tasks(*query))
@@ -93,7 +94,8 @@ class TaskFinder:
         if stored.next_page:
             self.gaps.append(f"only the last {MAX_TASKS} tasks were searched")
         tasks = [each.task for each in stored.records]
-        # The history may be disabled, or lack the latest tasks.
+        # Also ask for the master's task list, because the task history may be disabled or lack the
+        # latest tasks.
         tasks += (task for each in job["framework_ids"] for task in self._client.tasks(each))
         for task in tasks:
             ids = task.task_id.value, task.framework_id.value, task.agent_id.value
@@ -105,7 +107,10 @@ class TaskFinder:
 
 
 def status_of(client: SubmissionCalls, submission: Submission) -> Json:
-    """Return the status of a submission's job, or for a deleted job, enough to find its output."""
+    """Return the status of a submission's job.
+
+    If the job was deleted, return a partial status that is enough to find the job's output.
+    """
     with contextlib.suppress(NotFound):
         job = client.request("GET", job_path(submission.job), {"limit": str(MAX_TASKS)})
         # Another job may have taken the name.
@@ -132,9 +137,10 @@ def status_of(client: SubmissionCalls, submission: Submission) -> Json:
 
 
 def current(tasks: list[LogTask], instances: int | None) -> list[LogTask]:
-    """Select the live tasks, and the last ended one of each instance that has no output yet.
+    """Select the tasks whose output is shown by default.
 
-    Ended tasks beyond `instances`, which a service had before it was scaled down, are left out.
+    These are the live tasks, plus the last ended task of each instance that has no live task with
+    output. Ended tasks of instances that a scale-down to `instances` removed are omitted.
     """
     live = [each for each in tasks if each.state != "ended"]
     last = {each.instance: each for each in tasks if each.state == "ended"}

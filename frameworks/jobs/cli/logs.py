@@ -61,7 +61,7 @@ class Options:
 
 
 class _Log(NamedTuple):
-    """One stream of a task, and the function that prints it."""
+    """The stdout or stderr of a task, and the function that prints the stream."""
 
     task: LogTask
     file: str
@@ -74,7 +74,7 @@ class JobLogs:
     def __init__(
         self, job: Json, client: JobClient, operator: OperatorClient, options: Options
     ) -> None:
-        """Choose a run from the status `job`. Raises MesosPyError."""
+        """Choose the run to show, given the job's status in `job`. Raises MesosPyError."""
         self._client, self._operator, self._options = client, operator, options
         self._sinks: dict[str, _Sink] = {"stdout": _write, "stderr": _write_error}
         if options.from_stdout != options.from_stderr:
@@ -154,7 +154,7 @@ class JobLogs:
 
     def _report(self, text: str) -> None:
         self._code = Exit.INCOMPLETE
-        # Both streams of a task usually fail for the same reason.
+        # Report each message once, because stdout and stderr usually fail for the same reason.
         if text not in self._reported:
             self._reported.add(text)
             display.say(f"incomplete: {text}")
@@ -167,14 +167,14 @@ class JobLogs:
         if (lines := self._options.lines) is not None:
             framework_id = FrameworkID(value=task.framework_id)
             ids = Task(task_id=TaskID(value=task.task_id), framework_id=framework_id)
-            # The read that follows reports the error.
+            # Ignore errors here, because reading the output afterwards reports them.
             with contextlib.suppress(NotFound, Unavailable):
                 return offset_of_last_lines(self._operator, ids, log.file, lines)
         return 0
 
     @contextlib.contextmanager
     def _writer(self, task: LogTask, sink: _Sink) -> Iterator[Callable[[bytes | Gap], None]]:
-        """Yield a function that prints a task's output, and report errors in reading it."""
+        """Yield a function that prints a task's output. Report read errors from the block."""
         title = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
         lines = Prefixed(f"{title} | ".encode())
 
@@ -242,10 +242,11 @@ class JobLogs:
                 write(data)
 
     def _new_tasks(self) -> Iterator[list[LogTask]]:
-        """Yield the live tasks, then those that have started at each poll of an active job."""
+        """Yield the live tasks, then poll the job while it is active and yield its new tasks."""
         seen = {each.task_id for each in self._tasks.values() if each.state != "starting"}
         yield [self._tasks[each] for each in sorted(seen & self._live)]
-        # Do not wait for elections, because Ctrl-C takes effect only after the current poll.
+        # Do not wait for a leader election, because Ctrl-C takes effect only after the current
+        # poll.
         self._operator.election_timeout_s = 0.0
         for job in waiting.poll(self._client, self._options.name, limit=MAX_TASKS):
             tasks = []

@@ -83,7 +83,8 @@ class Session:
                 limit_s = max(0.0, round(limit_s - (time.monotonic() - start_s), 1))
             goal = waiting.goal_of(change)
             code, change["status"] = waiting.wait(self.poller, change["name"], goal, limit_s)
-            # Stop at the first failure, because a job that depends on it would wait forever.
+            # Stop at the first failure, because a job that depends on the failed job would wait
+            # forever.
             if code != Exit.OK:
                 break
         if self.as_json:

@@ -15,7 +15,10 @@ _ALWAYS_SECTIONS: Final = ("templates", "setup", "sidecars")
 
 
 def as_toml(job: Json, *, listed: bool = False) -> str:
-    """Format a definition as a job file, or as one of several. Long tables become sections."""
+    """Format a job definition as TOML. Long tables become sections.
+
+    With `listed`, the result is a `[[job]]` entry for a file with several jobs.
+    """
     lines, sections = ["[[job]]"] if listed else [], []
     for key, value in ({"name": job["name"], "type": job["type"]} | job).items():
         header = f"job.{key}" if listed else key

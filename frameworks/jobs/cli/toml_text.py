@@ -1,4 +1,4 @@
-"""Parse the text of a job file, and recognize the mistakes that only the text shows."""
+"""Parse the text of a job file, and explain mistakes in its syntax and layout."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 
 _FIELD_LIST: Final = "docs/reference/job-file.md lists the fields"
-# The start of a file after its comments, and what that file is.
+# Patterns that recognize JSON, HCL and YAML by the first text after any comments, each with a hint
+# for the user.
 _OTHER_FORMATS: Final = (
     (r"(\[\s*)?\{", "convert JSON with `mesos-py job import`"),
     (r'(job|variable|locals)\s+("[^"\n]*"\s*)?\{', f"it looks like Nomad's HCL, and {_FIELD_LIST}"),
     (r"---|(- +)?[\w.-]+:(\s|$)", f'it looks like YAML; write name = "web", and {_FIELD_LIST}'),
 )
-# Parts of the line with a syntax error, and the likely cause.
+# Patterns for common mistakes in a line that has a syntax error, each with a hint.
 _SLIPS: Final = (
     ("[\u201c\u201d\u2018\u2019]", "use straight quotes instead of typographic ones"),
     ("[\u00a0\u200b\u202f]", "the line has a non-breaking or invisible space"),
@@ -29,7 +30,7 @@ _SLIPS: Final = (
     (r'=\s*"[^"]*\\[^"\\]', "text with backslashes needs single quotes"),
     (r"""=\s*(?!(true|false|[\d._+-]+)\s*([,}#]|$))[^\s"'\[{]""", "text must be in quotes"),
 )
-# The tables that accept any key, and so cannot refuse a field of the job.
+# These tables accept any key, so validation misses a job field that is put in one by mistake.
 _OPEN_TABLES: Final = ("env", "labels", "resources", "require", "avoid", "max_per", "secret_files")
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
 
@@ -87,7 +88,7 @@ def _with_text_dates(value: Any, path: str, source: str) -> Any:
 
 
 def sections(text: str) -> set[str]:
-    """Return the tables that the text starts with a header, such as `[env]`."""
+    """Return the names of the tables that have a section header, such as `[env]`."""
     return set(re.findall(r"""(?m)^[ \t]*\[ *(?:job\.)?["']?([\w.]+)["']? *\]""", text))
 
 

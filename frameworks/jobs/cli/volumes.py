@@ -28,7 +28,7 @@ def show_list(reply: Json) -> None:
 
 
 def show_forgotten(reply: Json) -> None:
-    """Print which records were dropped."""
+    """Print which volumes the job scheduler has forgotten."""
     for each in reply["volumes"]:
         host = agent_name(each["host"])
         display.echo(f"forgot that volume {each['id']} is on {host}; no data was erased")

@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 MASTER_TIMEOUT_S: Final = 120.0
 _FIRST_PAUSE_S: Final = 0.05
 _MAX_PAUSE_S: Final = 0.5
-# Most waits end by themselves within this time, and are not worth a message.
+# Do not report why instances are waiting until this time has passed. Most start sooner.
 _QUIET_S: Final = 1.0
 _FAILED_UPDATES: Final = ("rolled_back", "failed", "halted", "cancelled")
 
 
 class Progress(NamedTuple):
-    """The state of a change. `code` is None until the change has ended."""
+    """The progress of a job change. The exit code `code` is None until the change has ended."""
 
     text: str
     code: Exit | None = None
@@ -39,14 +39,14 @@ Goal: TypeAlias = Callable[[Json], Progress]
 
 
 def goal_of(change: Json) -> Goal:
-    """Return the goal of a change that starts or updates a job."""
+    """Return the `Goal` function that tracks a change that starts or updates a job."""
     if change["type"] == "batch":
         return partial(_run_ended, change["run"])
     return partial(_deployed, change["version"])
 
 
 def current_goal(job: Json) -> Goal:
-    """Return the goal of a job's latest update or run."""
+    """Return the `Goal` function that tracks a job's latest update or run."""
     version = job["update"]["version"] if job["update"] else job["version"]
     return goal_of({"type": job["type"], "run": latest_run(job), "version": version})
 
@@ -100,7 +100,7 @@ def _deployed(version: int, job: Json) -> Progress:
         return Progress(f"version {version} keeps waiting: {failure}", Exit.NEGATIVE)
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
-    # The job scheduler of release 0.3.0 does not report this key.
+    # The job scheduler of release 0.3.0 does not report `outdated`.
     if job["state"] == "running" and (outdated := update.get("outdated")):
         text = (
             f"version {job['version']} is running, except for "
@@ -114,7 +114,7 @@ def _deployed(version: int, job: Json) -> Progress:
 
 
 def poll(client: Connection, name: str, *, limit: int = 0) -> Iterator[Json | None]:
-    """Yield a job's status until it is deleted, or None while no master answers.
+    """Yield a job's status until the job is deleted. Yield None while no master answers.
 
     Raises Unavailable or NotLeader after MASTER_TIMEOUT_S without an answer.
     """
@@ -141,7 +141,10 @@ def poll(client: Connection, name: str, *, limit: int = 0) -> Iterator[Json | No
 def wait(
     client: Connection, name: str, goal: Goal, timeout_s: float | None
 ) -> tuple[Exit, Json | None]:
-    """Report progress on stderr until `goal` ends. Return the exit code and the last status."""
+    """Print a job's progress on stderr until `goal` reports a result.
+
+    Return the exit code and the job's last status.
+    """
     until_s = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
     reporter = _Reporter(name, Explainer(client))
     for job in poll(client, name):
@@ -159,7 +162,7 @@ def wait(
 
 
 class _Reporter:
-    """A printer of the progress, wait reasons and task failures that are new."""
+    """A printer of a job's progress, wait reasons and task failures that omits repeats."""
 
     def __init__(self, name: str, explainer: Explainer) -> None:
         self._name, self._explainer = name, explainer
@@ -192,7 +195,8 @@ class _Reporter:
 
     def _report_waits(self, job: Json) -> None:
         for each in job["waits"]:
-            # A countdown or a changing amount is not a new reason, but another HTTP status is.
+            # Ignore numbers when comparing reasons, so that a countdown is printed only once. Keep
+            # HTTP status codes, because a different status is worth reporting.
             if (
                 kind := re.sub(r"(?<!returned )(?<!\d)[\d.]+", "", each["reason"])
             ) not in self._reasons:

@@ -23,7 +23,7 @@ class Agent:
         active: Whether the agent takes new tasks.
         drain: The progress of a drain, such as "draining" or "drained".
         problems: The messages of the failing health checks, by check.
-        used: What the tasks of all roles hold.
+        used: The resources that the tasks of all roles hold.
         system: The part of `used` that is held by the system jobs that the caller may see.
         hidden: The part of `used` that is held by roles that the caller may not see.
     """
@@ -43,13 +43,13 @@ class Agent:
 
 @dataclass
 class Role:
-    """A role, with the usage of its descendants.
+    """A role. Its resource usage includes the usage of its descendants.
 
     Attributes:
         default: Whether the caller's jobs get this role if they name none.
         share: The dominant share of the cluster, divided by `weight`.
         past_usage: The recent mean of `used`, if the master has `--usage-half-life`.
-        past_usage_by_user: The same for each user that the caller may see.
+        past_usage_by_user: `past_usage` for each user that the caller may see.
     """
 
     name: str
@@ -67,7 +67,7 @@ class ClusterCalls(Connection):
     """The part of `JobClient` that describes where jobs can run."""
 
     def agents(self, *, sample: int = 0, sample_by: Iterable[str] = ()) -> list[Agent]:
-        """Return the agents that are not gone, ordered by host.
+        """Return the agents that are not marked as gone, ordered by host.
 
         With `sample`, the master may return only that many agents of each kind, which is much
         faster on a large cluster. Agents are of one kind if they have the same `total` and the same
@@ -109,12 +109,15 @@ class ClusterCalls(Connection):
         return list(found.values())
 
     def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[types_pb2.Resource]]:
-        """Return what the tasks of system jobs hold, by agent ID. An empty list means all."""
+        """Return the resources that system jobs hold, by agent ID.
+
+        If `agent_ids` is empty, all agents are included.
+        """
         held: defaultdict[str, list[types_pb2.Resource]] = defaultdict(list)
         try:
             jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
         except InvalidValue:
-            # Release 0.3.0 has no filter.
+            # A master of release 0.3.0 rejects the `type` filter.
             jobs = self.request("GET", "/jobs")["jobs"]
         if names := {job["name"] for job in jobs if job["type"] == "system"}:
             wanted = op.Call.GetTasks(agent_ids=agent_ids, max_completed=0)

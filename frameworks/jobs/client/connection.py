@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 class Connection:
-    """The part of `JobClient` that follows the leading master and repeats requests."""
+    """The part of `JobClient` that follows the leading master and retries requests."""
 
     def __init__(
         self,
@@ -80,8 +80,8 @@ class Connection:
                 client._https = https.HttpsMasters(addresses, identity)
             client._files = files.pop_all()
         client.own_number = number
-        # The address worked for the submitter, so treat a refused connection as an outage and
-        # retry.
+        # The submitter reached the master, so the address is probably right. Treat a refused
+        # connection as an outage and retry.
         client._mark_connected()
         return client
 
@@ -101,7 +101,7 @@ class Connection:
     ) -> Any:
         """Return the decoded reply for a path below /jobs/v1, or raise its MesosPyError."""
         if method == "POST" and (body is None or isinstance(body, Mapping)):
-            # The ID makes it safe to repeat a change whose reply was lost.
+            # The request ID makes the POST idempotent, so it can be retried after a lost reply.
             body = {"request_id": os.urandom(16).hex(), **(body or {})}
         request = make_request(method, path, query, body)
         wait_s = LONG_POLL_S if AFTER in request.query else 0.0
@@ -111,9 +111,10 @@ class Connection:
             raise UnsupportedProtocol("this master is too old for jobs; upgrade it") from None
 
     def explain(self, framework_id: str) -> list[str]:
-        """Return the master's findings about one of a job's `framework_ids`, most important first.
+        """Return the master's scheduling diagnostics for a framework, most important first.
 
-        Raises MesosPyError, without repeating the call during a failover.
+        `framework_id` is one of a job's `framework_ids`. Raises MesosPyError, and does not retry
+        during a failover.
         """
         with self._within(self._call_limit_s):
             found = self._operator.explain(framework_id)
@@ -130,7 +131,7 @@ class Connection:
             self._operator.deadline = self._deadline = outer
 
     def _repeat(self, call: Callable[[], T], wait_s: float = 0.0) -> T:
-        """Make a call that is safe to repeat, until a leader answers or the time is up."""
+        """Retry an idempotent call until a leader answers or the deadline passes."""
         end = time.monotonic() + self._call_limit_s + wait_s
         if not self._has_connected:
             # Make the first connection without retries, so that a wrong address fails at once.
@@ -169,6 +170,6 @@ class Connection:
         elif job_token_in(self.identity.headers().get("Authorization")) is None:
             self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
         else:
-            # A job's token allows no operator call.
+            # A job's token is not valid for the operator API, so probe the jobs API instead.
             self._operator.call_jobs(make_request("GET", PROBE_PATH), is_probe=True)
         self._knows_leader = True

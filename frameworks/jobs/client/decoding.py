@@ -13,7 +13,7 @@ T = TypeVar("T", bound="DataclassInstance")
 
 
 def build(kind: type[T], row: Mapping[str, Any]) -> T:
-    """Build an object from the keys that its class knows, since a newer master may send more."""
+    """Build a dataclass from `row`. Ignore unknown keys, which a newer master may send."""
     try:
         return kind(**row)
     except TypeError:

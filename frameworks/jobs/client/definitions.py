@@ -20,11 +20,12 @@ JobSource: TypeAlias = Mapping[str, Any] | str | os.PathLike[str]
 
 
 class Request(NamedTuple):
-    """The body of a request, warnings about its job, and the job file that it comes from."""
+    """The body of a request, with warnings about the job and the path of its job file."""
 
     body: Json
     warnings: list[str]
-    # Paths in the job are relative to this file, or for "-" to the current directory.
+    # Paths in the job are relative to this file. If `file` is "-", they are relative to the current
+    # directory.
     file: str
 
 
@@ -61,7 +62,7 @@ class DefinitionCalls(Connection):
     """The part of `JobClient` that `apply` and `submit` share."""
 
     def _send(self, post: Callable[..., Json], request: Request, *, dry_run: bool = False) -> Json:
-        """Post a definition after sending its files, and return the reply with all warnings."""
+        """Upload a job's files, post its definition, and return the reply with all warnings."""
         own, warnings = self.identity.defaults, list(request.warnings)
         body = request.body | {"defaults": {"role": own.role or "*", "user": own.user or _user()}}
         if body["job"].get("files"):

@@ -1,4 +1,4 @@
-"""The jobs API over HTTPS, for tasks: they lack the client certificate that gRPC demands."""
+"""Access to the jobs API over HTTPS, for tasks that lack the client certificate for gRPC."""
 
 from __future__ import annotations
 
@@ -16,13 +16,16 @@ from mesos_py.model.job_requests import make_request
 from mesos_py.security.identity import Identity
 from mesos_py.v1.jobs_pb2 import Request, Response
 
-# Starts a list of the masters' HTTP addresses: https://HOST:PORT,HOST:PORT
+# The prefix of a list of the masters' HTTP addresses: https://HOST:PORT,HOST:PORT
 SCHEME: Final = "https://"
 _MIN_TIMEOUT_S: Final = 0.001
 
 
 class HttpsMasters:
-    """The masters' HTTP addresses. Calls raise MasterUnreachable, and take monotonic deadlines."""
+    """An HTTPS client for a list of masters.
+
+    Deadlines are monotonic times. Calls raise MasterUnreachable.
+    """
 
     def __init__(self, addresses: str, identity: Identity) -> None:
         self._addresses = [parse_address(each) for each in addresses.split(",")]
@@ -30,7 +33,7 @@ class HttpsMasters:
         self._leader = self._addresses[0]
 
     def find_leader(self, deadline_s: float) -> None:
-        """Try each master, and follow redirects."""
+        """Find the leading master by trying each address and following redirects."""
         search, failures = ListSearch(self._addresses, self._leader), []
         while (address := search.next()) is not None:
             # An unresponsive address must leave time to try the others.

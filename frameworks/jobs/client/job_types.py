@@ -11,7 +11,10 @@ from frameworks.jobs.client.decoding import build
 
 @dataclass
 class Change:
-    """A stored change of a job, which `wait_for` can follow. `action` names the client's method."""
+    """A change to a job. Pass the change to `JobClient.wait_for` to wait for its outcome.
+
+    `action` names the client method that made the change, such as "scale".
+    """
 
     action: str
     name: str
@@ -81,7 +84,7 @@ class Update:
 
 @dataclass
 class Job:
-    """A job. Only `status` fills in all the fields from `tasks` on."""
+    """A job. `tasks` and the later fields are complete only in the result of `JobClient.status`."""
 
     name: str
     type: Literal["service", "batch", "system"]
@@ -126,7 +129,7 @@ class Endpoint:
 
 @dataclass
 class Outcome:
-    """How a change has ended. `job` is None if the job has been deleted."""
+    """The result of a `Change`. `job` is None if the job has been deleted."""
 
     succeeded: bool
     message: str

@@ -53,7 +53,10 @@ class JobCalls(DefinitionCalls):
         return build(Change, reply | {"action": "dry_run" if dry_run else "apply"})
 
     def jobs(self) -> list[Job]:
-        """List the jobs by name. `submissions` also lists the submissions that have no tasks."""
+        """List the jobs, sorted by name.
+
+        Submissions without tasks may be omitted. Use `submissions` to list all submissions.
+        """
         return [job_of(row) for row in self.request("GET", "/jobs")["jobs"]]
 
     def status(self, name: str, *, limit: int = 1000) -> Job:
@@ -115,7 +118,10 @@ class JobCalls(DefinitionCalls):
     def stop(
         self, name: str, *, grace_s: float | None = None, if_version: int | None = None
     ) -> Change:
-        """Stop a job's tasks and schedule. `grace_s` skips `drain` and caps `kill_grace`."""
+        """Stop a job's tasks and schedule.
+
+        With `grace_s`, the tasks skip the job's `drain` time and get at most `grace_s` to exit.
+        """
         return self._change(name, "stop", grace=grace_s, if_version=if_version)
 
     def delete(self, name: str) -> Change:
@@ -125,7 +131,8 @@ class JobCalls(DefinitionCalls):
     def wait_for(self, change: Change | str, *, timeout_s: float | None = None) -> Outcome:
         """Wait for a change to finish. Given a job's name, wait for its latest update or run.
 
-        The wait outlasts outages of the master. Raises TimeoutError, which does not affect the job.
+        Waiting continues through outages of the master. Raises TimeoutError, which does not affect
+        the job.
         """
         from frameworks.jobs.cli import waiting
 
@@ -164,6 +171,6 @@ class JobCalls(DefinitionCalls):
         return build(Change, self._post(job_path(name, action), **body) | {"action": action})
 
     def _post(self, path: str, **body: object) -> Json:
-        # An older master refuses the keys that it does not know, even with a null value.
+        # Omit unset options, because an older master rejects unknown keys even if they are null.
         given = {key: value for key, value in body.items() if value is not None}
         return dict(self.request("POST", path, body=given))

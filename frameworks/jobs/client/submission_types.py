@@ -11,7 +11,7 @@ State: TypeAlias = Literal["pending", "running", "stopping", "succeeded", "faile
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """A submission, or one of its indices, that has to end in a certain way."""
+    """A requirement that a submission, or one of its indices, ends with `outcome`."""
 
     number: int
     outcome: Literal["success", "failure", "any"] = "success"
@@ -28,7 +28,7 @@ class Receipt(NamedTuple):
 
 @dataclass(slots=True)
 class Record:
-    """The state or result of one index."""
+    """The state or result of one index of a submission."""
 
     index: int
     state: State
@@ -45,7 +45,7 @@ class Record:
 
 @dataclass(slots=True)
 class Submission:
-    """A one-off job. Its index N has the number `number + N`."""
+    """A one-off batch job. Each index has its own number: index N has `number + N`."""
 
     number: int
     name: str
@@ -68,12 +68,18 @@ class Submission:
 
     @property
     def numbers(self) -> range:
-        """The numbers of the indices."""
+        """The numbers assigned to the submission's indices, one per index."""
         return range(self.number, self.number + self.count)
 
 
 class Listing(NamedTuple):
-    """Submissions in ascending order, the revision for a long poll, and the master's time."""
+    """The result of listing submissions.
+
+    Attributes:
+        submissions: The submissions, in ascending order of number.
+        revision: The value to pass as `changed_from` to wait for the next change.
+        time: The master's current Unix time.
+    """
 
     submissions: list[Submission]
     revision: str

@@ -20,14 +20,15 @@ from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, NotFound, Unavailable, UnsupportedProtocol
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S
 
-# One index, several, text such as "2-5,9", or None for all.
+# A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
 Indices: TypeAlias = Iterable[int] | int | str | None
 
 _MAX_NUMBER: Final = 10**12 - 1
 # Keeps a query below the master's 4 KB limit, with space left for a name filter.
 _NUMBERS_PER_QUERY: Final = 200
 _OUTAGE_PAUSE_S: Final = 0.5
-# Keeps the watchers of a busy queue from occupying the job scheduler.
+# The minimum time between polls, so that clients watching a busy queue do not overload the
+# scheduler.
 _POLL_INTERVAL_S: Final = 0.05
 
 
@@ -66,7 +67,8 @@ class SubmissionCalls(DefinitionCalls):
 
         def post(**given: object) -> Json:
             if given["dry_run"]:
-                # Omit the ID. If it had been used, the reply would be the old receipt, not a plan.
+                # Omit the request ID from a dry run. If the ID had been used before, the master
+                # would return the earlier submission instead of the dry run's result.
                 given.pop("request_id", None)
             return self._call("POST", "", body=given)
 
@@ -123,7 +125,8 @@ class SubmissionCalls(DefinitionCalls):
         with self._within(self._call_limit_s + (LONG_POLL_S if poll else 0.0)):
             if len(parts) == 1:
                 return self._list(query | parts[0], poll)
-            # The numbers need several queries. Request an empty page to get one revision for all.
+            # The submission numbers do not fit in one query. Request an empty page first, to get a
+            # single revision that covers all the queries.
             whole = self._list(query | {"from": str(_MAX_NUMBER)}, poll)
             found = {
                 e.number: e for part in parts for e in self._list(query | part, {}).submissions
@@ -158,7 +161,10 @@ class SubmissionCalls(DefinitionCalls):
         return self.wait(self.submit(job).number, timeout_s=timeout_s)
 
     def wait(self, number: int, *, timeout_s: float | None = None) -> Submission:
-        """Return a submission once it has ended, in whichever `state`. Raises as `watch` does."""
+        """Wait until a submission ends, successfully or not, and return it.
+
+        Raises the same errors as `watch`.
+        """
         until = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
         while True:
             for _ in self.watch([number], timeout_s=until - time.monotonic()):
@@ -173,7 +179,7 @@ class SubmissionCalls(DefinitionCalls):
     ) -> Iterator[Submission]:
         """Yield each submission now and whenever it changes, until it has ended.
 
-        Once this client has reached a master, the iterator outlasts any outage.
+        Once this client has reached a master, the iterator keeps retrying through any outage.
 
         Raises:
             NotFound: A submission does not exist.
@@ -196,8 +202,9 @@ class SubmissionCalls(DefinitionCalls):
     def _poll(
         self, numbers: set[int], revision: str | None, until: float, *, records: bool
     ) -> Listing:
-        """List submissions, and repeat the request during an outage. Raises TimeoutError."""
-        # Even a timeout of 0 gets the current state.
+        """List submissions, and retry the request during an outage. Raises TimeoutError."""
+        # Give the first request time to finish, so that even a timeout of 0 returns the current
+        # state.
         limit_s = max(until - time.monotonic(), 0.0 if revision else self._operator.timeout_s)
         cause = None
         while limit_s > 0:
@@ -213,7 +220,7 @@ class SubmissionCalls(DefinitionCalls):
         raise TimeoutError(f"submission {min(numbers)} is not known to have ended") from cause
 
     def cancel(self, number: int, indices: Indices = None, *, grace_s: float | None = None) -> int:
-        """Cancel a submission or some indices, and return how many indices had not ended."""
+        """Cancel a submission or some of its indices. Return the number of indices cancelled."""
         return self._act(number, "cancel", indices, grace=grace_s)
 
     def requeue(self, number: int, indices: Indices = None, *, failed: bool = False) -> int:
@@ -225,7 +232,7 @@ class SubmissionCalls(DefinitionCalls):
         return self._act(number, "signal", indices, signal=signal)
 
     def note(self, number: int, message: str, indices: Indices = None) -> int:
-        """Set the message that running indices get if they fail, and return their count."""
+        """Set the failure message of running indices. Return the number of indices affected."""
         return self._act(number, "note", indices, message=message)
 
     def _act(self, number: int, action: str, indices: Indices, **body: object) -> int:
@@ -251,10 +258,11 @@ class SubmissionCalls(DefinitionCalls):
 
 
 def lacks_submissions(error: Exception) -> bool:
-    """Return whether an error is the answer of release 0.3.0 to a submissions route."""
+    """Return whether an error shows that the master is release 0.3.0, without submissions."""
     if isinstance(error, NotFound):
         return error.kind == "route"
-    # Release 0.3.0 checks the query before the path.
+    # Release 0.3.0 validates the query before the path, so it may reject the parameters of an
+    # unknown route instead of returning NotFound.
     return isinstance(error, InvalidValue) and "takes no parameters" in error.reason
 
 
@@ -270,7 +278,8 @@ def _whole_rows(deltas: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
         count = len(row)
         row |= delta
         if len(row) > count or None in delta.values():
-            # Python matches interned keyword arguments much faster.
+            # The keys become keyword arguments, which Python matches much faster if they are
+            # interned.
             row = {sys.intern(key): value for key, value in row.items() if value is not None}
         yield row.copy()
 

@@ -1,4 +1,4 @@
-"""The variables with which the tasks of a submission find and trust the master."""
+"""The environment variables with which a submission's tasks find and verify the master."""
 
 from __future__ import annotations
 
@@ -21,14 +21,15 @@ from mesos_py.v1 import operator_pb2 as op
 
 NUMBER_VARIABLE: Final = "MESOS_PY_SUBMISSION"
 MASTER_VARIABLE: Final = "MESOS_PY_JOB_MASTER"
-# PEM certificates, _SYSTEM for the host's authorities, or empty without TLS.
+# This variable holds PEM CA certificates, or _SYSTEM to use the host's trust store. It is empty if
+# TLS is off.
 CA_VARIABLE: Final = "MESOS_PY_JOB_CA"
 _SYSTEM: Final = "system"
 _CERTIFICATE: Final = rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
 
 
 def variables(master: str, operator: OperatorClient) -> dict[str, str]:
-    """Return the variables for a new submission, which hold no secret of the submitter."""
+    """Return the environment variables for a new submission's tasks. They contain no secrets."""
     authorities = ""
     if (tls := operator.identity.tls()) is not None:
         # Extract only the certificates, because a PEM file can also hold a private key.
@@ -57,20 +58,22 @@ def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, 
 
 
 def _location(master: str, operator: OperatorClient) -> str:
-    """Return a location that works on an agent, without the submitter's credentials."""
+    """Return a master address that a task on an agent can use without the submitter's identity."""
     where = parse_where(master, identity=operator.identity)
     if isinstance(where, list):
         addresses = where
         if all(_is_loopback(each.host) for each in where):
             addresses = [*where, *_advertised(operator)]
     elif where.tls or operator.identity.uses_tls:
-        # ZooKeeper may want a client certificate, which the task does not have.
+        # ZooKeeper may want a client certificate, which the task does not have. List the masters'
+        # addresses instead.
         addresses = [operator.leader(), *_standbys(master, operator)]
     else:
         return f"zk://{where.servers}{where.path}"
     scheme = ""
     if operator.identity.uses_tls:
-        # Only ZooKeeper knows a standby's HTTP port. Without it, assume the leader's.
+        # Only ZooKeeper knows a standby's HTTP port. If the port is unknown, assume that it equals
+        # the leader's port.
         leader = operator.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info
         port = leader.address.port
         addresses = [getattr(each, "http", None) or Address(each.host, port) for each in addresses]

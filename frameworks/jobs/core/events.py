@@ -31,7 +31,8 @@ _ENDINGS: Final = {
     states.TASK_ERROR: "failed",
     states.TASK_KILLED: "killed",
 }
-# Have the master repeat a drain's inverse offer every second, so that the response can change.
+# Have the master repeat a drain's inverse offer every second, so that the scheduler can change its
+# response.
 _DRAIN_FILTERS: Final = Filters(refuse_seconds=1.0)
 _CLOCK_ERROR_S: Final = 0.1
 # The status for a kill with an unknown cause. The cause may have been a revocation or a drain, so
@@ -49,7 +50,7 @@ _TIMED_OUT: Final = TaskStatus(
 
 
 def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) -> None:
-    """Apply a status update. Its acknowledgement is sent after the round's writes."""
+    """Apply a task status update. The acknowledgement is sent after the changes are stored."""
     task_id = status.task_id.value
     job = framework.tasks.get(task_id)
     if job is not None and (digest := status.container_status.image_digest):
@@ -72,7 +73,7 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
 
 
 def _lacks_reason(attempt: Attempt, status: TaskStatus) -> bool:
-    """Return whether this is the first report of a failure or kill, and comes from reconciliation.
+    """Return whether a task's failure or kill is first being reported through reconciliation.
 
     The agent's own update, which has the real reason, may still be on its way.
     """
@@ -128,7 +129,7 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
 
 
 def _set_message(attempt: Attempt, status: TaskStatus) -> None:
-    """Set what `job status` says about a live attempt."""
+    """Set the message that `job status` shows for a live attempt."""
     attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
     if attempt.wait_reason:
         attempt.message = attempt.wait_reason
@@ -144,7 +145,7 @@ def _set_message(attempt: Attempt, status: TaskStatus) -> None:
 
 
 def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
-    """Stop the clock of the attempt's `timeout` during a pause, and start it again afterwards."""
+    """Track how long the master has paused a task, so that pauses do not use up its `timeout`."""
     paused = status.state == states.TASK_RUNNING and status.pause.paused
     total_s = max(attempt.paused_s, status.pause.total_seconds)
     if attempt.paused and not status.HasField("pause"):
@@ -157,7 +158,7 @@ def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
 
 
 def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
-    """Replace a terminal status whose reason does not say why the task was killed."""
+    """Return a terminal status with the real cause of a kill, such as a timeout or an eviction."""
     if outcomes.is_overdue(status):
         return _TIMED_OUT
     if attempt.evicted and status.state == states.TASK_KILLED:
@@ -179,7 +180,8 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     reported, status = status, _with_cause(s, attempt, status)
     is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
     if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
-        # Each failed operation makes the agent register again, so retries need a backoff.
+        # Count a failed volume creation as a task failure, so that retries back off. Each failed
+        # operation makes the agent re-register.
         status = TaskStatus(state=states.TASK_FAILED, message=problem)
     attempt.reported = status.state
     text = attempt.note or " ".join(status.message.split()) or outcomes.describe_status(status)
@@ -193,7 +195,8 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         status = TaskStatus(exit_status=reported.exit_status)
         status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):
-        # Give the view time to show that the agent takes no tasks.
+        # The agent handed the task back. Delay the retry until the cell state can show that the
+        # agent accepts no tasks.
         job.pace.not_before_s = s.now_s + ELSEWHERE_S
     if (run := gangs.run_of(job, attempt)) is not None:
         gangs.on_end(s, job, run, attempt, status)
@@ -207,7 +210,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
 
 
 def _resume_denied(s: State, framework: Framework, count: int) -> None:
-    """Wake up to `count` jobs that are backing off after the master denied their claims."""
+    """Wake up to `count` jobs that are backing off after the master denied their launches."""
     denied = (job for job in framework.active_watchers() if job.pace.is_denied)
     paused = (job for job in denied if job.pace.not_before_s > s.now_s)
     for job in heapq.nsmallest(count, paused, key=precedence):
@@ -225,15 +228,15 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         ahead = sum(precedence(each) < own for each in denied)
     job.pace.on_result(result, link.session.cell(), ahead, s.now_s)
     if was_denied and result.launched:
-        # Each success wakes two more jobs, so that a long queue resumes quickly.
+        # Each successful launch wakes two more denied jobs, so that a long queue resumes quickly.
         _resume_denied(s, framework, 2)
     if job.type != BATCH and not result.rejections:
-        # Clear similar refusals on other agents, or all instances would go to the first agent whose
-        # refusal expires.
+        # The launch succeeded, so forget similar rejections on other agents. Otherwise all
+        # instances would go to the first agent whose rejection expires.
         job.pace.on_accepted(commit.claimed)
     s.wake(job)
-    # A commit that is refused as a whole says nothing about its tasks, unless it is a gang with
-    # an invalid claim.
+    # If the master rejects a whole commit, the tasks are not at fault. The exception is an error
+    # that names one claim, which means that a gang has an invalid member.
     blames_tasks = not result.reason or result.field.startswith("claims[")
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:
@@ -258,8 +261,8 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
             offers[offer.agent_id.value] = offer
         else:
             _on_revocation(s, framework, asked)
-    # The master waits for a framework that accepts a drain. For maintenance, the answer tells the
-    # operator whether the agent will be empty.
+    # Accepting a drain's inverse offer makes the master wait for this framework to stop its tasks.
+    # For maintenance, the response tells the operator whether the agent will be empty.
     accepts = {agent_id: not offer.draining for agent_id, offer in offers.items()}
     for task_id, job in framework.tasks.items() if offers else ():
         attempt = job.attempts[task_id]
@@ -298,6 +301,7 @@ def on_rescind(s: State, framework: Framework, offer_id: str) -> None:
         for revocation in (each.revocation for each in job.attempts.values() if each.revocation):
             is_early = s.now.wall_s < revocation.deadline_s - _CLOCK_ERROR_S
             if revocation.offer_id == offer_id and is_early:
-                # The master reduces a revocation by replacing its offer, so another may follow.
+                # Wait briefly before cancelling. The master shrinks a revocation by rescinding the
+                # inverse offer and sending a new one.
                 revocation.called_off_s = s.now_s + evictions.MARGIN_S
                 s.wake(job)

@@ -1,7 +1,7 @@
-"""The job scheduler: its rounds, and the subscriptions of its frameworks.
+"""The job scheduler, which processes jobs in rounds and manages its framework subscriptions.
 
 The caller must make all writes of a round durable before it sends the round's calls or any reply,
-and before it passes in more input. A restart then knows every task that may exist.
+and before it passes in more input. A restarted scheduler then knows every task that may exist.
 """
 
 from __future__ import annotations
@@ -35,12 +35,13 @@ from mesos_py.v1.jobs_pb2 import Input
 from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
 from mesos_py.v1.types_pb2 import GraceLimits
 
-# Requests are answered between rounds, so rounds must be short.
+# API requests are answered only between scheduling rounds, so rounds must be short.
 JOBS_PER_ROUND: Final = 50
 RECONNECT_S: Final = 5.0
 MAX_TORN_DOWN: Final = 10
-# The time between full reconciliations, which find orphans and returned tasks. It grows with the
-# age of the subscription, because orphans appear while agents return to a new leader.
+# The interval between full task reconciliations, which find orphan tasks and lost tasks that have
+# returned. The interval grows with the subscription's age, because orphans mostly appear while
+# agents re-register with a new leader.
 _MIN_FULL_SWEEP_S: Final = 60.0
 _MAX_FULL_SWEEP_S: Final = 86400.0
 _FULL_SWEEP_AGES: Final = 3
@@ -51,7 +52,7 @@ _AFTER_ERROR_S: Final = 10.0
 
 @dataclass(slots=True)
 class Effects:
-    """The output of a round, to be applied in the order of its fields.
+    """The output of a scheduling round. The caller must apply the fields in order.
 
     Attributes:
         writes: Changes to the registry, each of which is atomic.
@@ -73,11 +74,11 @@ def _may_fit(job: Job, room: Room | None) -> bool:
 
 
 class JobScheduler:
-    """All jobs of a cluster.
+    """The scheduler for all jobs of a cluster.
 
     Attributes:
-        on_error: Receives a job's name and an unexpected exception from its round. If it returns,
-            the other jobs continue.
+        on_error: Called with a job's name and the exception if processing the job fails. If the
+            callback returns, the other jobs continue.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class JobScheduler:
         durable: bool = True,
         default_user: str = "root",
     ) -> None:
-        """Continue from the stored records. Raises InvalidValue if they cannot be read."""
+        """Load the scheduler's state from stored records. Raises InvalidValue for a bad record."""
         self.state = State(records, policy, new_id, clock.now())
         wall_clock.limit_stored_times(self.state)
         self.clock, self.durable, self.default_user = clock, durable, default_user
@@ -126,11 +127,15 @@ class JobScheduler:
         return s.now_s if s.dirty or s.journal or self._received else s.timers.next_s()
 
     def follow_registry(self, message: Input) -> None:
-        """Apply what a round's input says about the registry, before its events and requests."""
+        """Apply the master's information about a registry restore.
+
+        Call this before handling the events and requests in the same `message`.
+        """
         s = self.state
         self.read_clock()
         if s.rewind.hold and not message.hold:
-            # The hold has ended, so start the timeouts that count from the scheduler's start.
+            # The master has stopped holding back launches and kills. Restart the timeouts that
+            # count from the scheduler's start.
             s.started_s = s.now_s
         s.rewind.hold = message.hold
         repeats.on_rewind(s, message.rewind)
@@ -174,7 +179,7 @@ class JobScheduler:
             s.remind("connect", framework.id, link.opened_s + pause_s)
 
     def step(self) -> Effects:
-        """Run one round."""
+        """Run one scheduling round, and return the effects that the caller must apply."""
         s = self.state
         self.read_clock()
         self._received = False
@@ -279,7 +284,7 @@ class JobScheduler:
             s.demand_changed(framework)
             self._update_watch(framework, link)
         elif event.type == Event.REFUSED and event.refused.call == Call.WATCH_CELL:
-            # The next sweep retries the watch.
+            # The next `_sweep` sends WATCH_CELL again.
             framework.problem, link.room = event.refused.message, None
             link.session.watch_cell(None)
             s.sweep_soon(framework)
@@ -307,7 +312,7 @@ class JobScheduler:
             s.remind("declare", framework.id, max(s.now_s, framework.review_s))
 
     def _on_outlook(self, framework: Framework, old: Outlook, new: Outlook) -> None:
-        """Wake the jobs that have new bookings, or are no longer blocked."""
+        """Wake the jobs that the master has booked new resources for, or no longer blocks."""
         if new is old:
             return
         s = self.state
@@ -316,7 +321,7 @@ class JobScheduler:
         for job in sorted(
             (j for j in found if j and j in framework.watchers), key=demand.precedence
         ):
-            # Earlier refusals say nothing about the master's new decision.
+            # Reset the backoff, because earlier rejections predate the master's new decision.
             job.pace = Pace()
             s.wake(job)
         for name in new.blocked - old.blocked:
@@ -337,16 +342,19 @@ class JobScheduler:
         framework.wake_s = s.now_s + min(_MAX_WAKE_PAUSE_S, items * demand.PAUSE_PER_ITEM_S)
 
     def _sweep(self, framework: Framework, link: Link) -> None:
-        """Ask about tasks whose end may never be reported, and remove an unused framework.
+        """Reconcile tasks whose end may never be reported, and tear down an unused framework.
 
-        Sweeps repeat every SWEEP_S only while something is unsettled.
+        This repeats every SWEEP_S only while something is pending, such as a lost task or an
+        unanswered commit.
         """
         s = self.state
         is_unused = self._is_unused(framework)
-        # Orphans must have had time to appear, because a teardown would kill them.
+        # A teardown would kill orphan tasks. Require a recent full reconciliation that ran long
+        # enough after subscribing to have found any orphans.
         earliest_s = max(link.opened_s + _MIN_FULL_SWEEP_S, s.now_s - _MIN_FULL_SWEEP_S)
         if is_unused and earliest_s <= link.reconciled_s:
-            # The record stays until the master closes the stream, in case the call is lost.
+            # Keep the framework's record until the master closes the stream, in case the TEARDOWN
+            # call is lost.
             s.retire_framework(framework)
             link.session.close(teardown=True)
             return
@@ -384,7 +392,8 @@ class JobScheduler:
     def _on_teardown(self, framework: Framework) -> None:
         """Stop the framework's jobs, and keep the IDs of its tasks until the next restart.
 
-        If an agent has missed the teardown, the next leader takes its tasks back.
+        The IDs are needed if an agent has missed the teardown, because the next leading master
+        accepts that agent's tasks again.
         """
         s = self.state
         for job in (*self._jobs_of(framework), *framework.tasks.values()):

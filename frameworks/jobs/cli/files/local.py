@@ -24,7 +24,10 @@ _MAX_LINK_DEPTH: Final = 40
 
 
 def scan(job: Json, file: str) -> list[packing.Entry]:
-    """List the archive for a job from `file`, without reading any content. Raises InvalidValue."""
+    """List the files to pack for a job, without reading their content. Raises InvalidValue.
+
+    `file` is the job file, to which the job's paths are relative.
+    """
     secrets = {
         inode: field
         for field, source in secret_sources(job).items()
@@ -48,11 +51,12 @@ def scan(job: Json, file: str) -> list[packing.Entry]:
 
 
 def is_excluded(entry: FileEntry, below: PurePosixPath) -> bool:
-    """Return whether a pattern matches a path, which is relative to the entry's folder."""
+    """Return whether an exclude pattern matches `below`, a path relative to the entry's folder."""
     patterns = (*entry.exclude, *_ALWAYS_EXCLUDED)
     if any(fnmatchcase(text, each) for each in patterns for text in (below.name, str(below))):
         return True
-    # A pattern may also start with the source. A wildcard must not match the source itself.
+    # A pattern may also start with the source folder, as in "src/*.log". Strip that prefix from the
+    # pattern, so that a wildcard cannot match the folder's own name.
     prefix = f"{PurePosixPath(entry.source)}/"
     return any(fnmatchcase(str(below), each.removeprefix(prefix)) for each in entry.exclude)
 
@@ -80,7 +84,7 @@ def _walk(
 
 
 def _check_paths(job: Json, members: dict[str, packing.Entry]) -> None:
-    """Refuse files that an agent could not unpack, or that something else would hide."""
+    """Reject files that an agent cannot unpack, or that a secret, template or volume would hide."""
     if len(members) > packing.MAX_ENTRIES:
         reason = f"exceeds the limit of {packing.MAX_ENTRIES:,} files in one upload"
         raise InvalidValue("files", len(members), reason)
@@ -94,7 +98,7 @@ def _check_paths(job: Json, members: dict[str, packing.Entry]) -> None:
 
 
 def _other_paths(job: Json) -> dict[str, str]:
-    """Return the paths that other fields create in the task, each with its field."""
+    """Map the paths of the job's secret files, templates and volume to their job fields."""
     taken = dict.fromkeys(job.get("secret_files", ()), "secret_files")
     taken |= {each["path"]: "templates" for each in job.get("templates", ()) if "path" in each}
     if isinstance(volume := job.get("volume"), dict) and "path" in volume:
@@ -103,7 +107,7 @@ def _other_paths(job: Json) -> dict[str, str]:
 
 
 def dangling_links(job: Json, entries: list[packing.Entry]) -> list[str]:
-    """Describe the links in an archive whose targets the job does not provide."""
+    """Describe the symlinks in an archive whose targets the job does not provide."""
     links = {PurePosixPath(e.info.name): e.info.linkname for e in entries if e.info.issym()}
     if not links:
         return []
@@ -119,11 +123,11 @@ def dangling_links(job: Json, entries: list[packing.Entry]) -> list[str]:
 
 
 def _resolve(path: PurePosixPath, links: dict[PurePosixPath, str]) -> PurePosixPath | None:
-    """Follow the links of an archive. Return None for a loop."""
+    """Resolve `path` through the symlinks of an archive. Return None for a symlink loop."""
     for _ in range(_MAX_LINK_DEPTH):
         if (link := next((each for each in (path, *path.parents) if each in links), None)) is None:
             return path
-        # Packing allows ".." only at the start of a target, so normalizing is safe.
+        # Packing allows ".." only at the start of a symlink's target, so normalizing is safe.
         path = PurePosixPath(os.path.normpath(link.parent / links[link] / path.relative_to(link)))
     return None
 

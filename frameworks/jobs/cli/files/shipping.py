@@ -32,7 +32,10 @@ _UNPIN: Final = f"remove {DIGEST_FIELD} to send the local files"
 
 
 class Shipper:
-    """The archives that one change needs. They are temporary files, which `stack` closes."""
+    """An uploader and downloader of the file archives of jobs.
+
+    The archives are held in temporary files, which `stack` closes.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,10 @@ class Shipper:
         stack: contextlib.ExitStack,
         warn: Callable[[str], None] | None = None,
     ) -> None:
-        """Print warnings and progress on stderr, unless `warn` takes the warnings."""
+        """Create a shipper that prints warnings and progress on stderr.
+
+        If `warn` is given, it receives the warnings, and no progress is printed.
+        """
         self._is_quiet = warn is not None
         self._warn = warn or (lambda text: display.say(f"warning: {text}"))
         self._master, self._operator, self._stack = master or None, operator, stack
@@ -52,7 +58,8 @@ class Shipper:
         job = request["job"]
         if not job.get("files"):
             return post(**request, dry_run=dry_run)
-        # Only the master knows the job's user. This also finds a refusal before a long upload.
+        # Do a dry run first to learn the job's user, which only the master knows. The dry run also
+        # rejects an invalid job before a long upload.
         plan = post(**request | {"job": {DIGEST_FIELD: "0" * 64} | job}, dry_run=True)
         user = plan["user"]
         archive = (
@@ -79,7 +86,11 @@ class Shipper:
             return post(**request, dry_run=False)
 
     def describe(self, *changes: Json) -> bool:
-        """Add `files` or `files_error` to each changed digest. Return whether all got `files`."""
+        """Add the list of changed files to each diff entry in which the archive's digest changed.
+
+        The entry gets the key `files`, or `files_error` if the comparison fails. Returns whether
+        every comparison succeeded.
+        """
         diffs = (entry for change in changes for entry in change.get("diff") or ())
         entries = [entry for entry in diffs if entry["field"] == DIGEST_FIELD]
         for entry in entries:
@@ -97,7 +108,8 @@ class Shipper:
             entry["files"] = contents.compare(old, new)
         except MesosPyError as error:
             entry["files_error"] = error.message
-        # Close the newer archive. History is compared newest first, so only the older is reused.
+        # Close the newer archive. Versions are compared newest first, so the next comparison reuses
+        # only the older archive.
         if (done := self._archives.pop(entry["new"], None)) is not None:
             done.file.close()
 
@@ -122,7 +134,7 @@ class Shipper:
         return self._archives[digest]
 
     def _pinned(self, job: Json, file: str, plan: Json) -> Archive:
-        """Return the archive that an exported job names, from local files or from the master."""
+        """Return the archive with the job's `files_digest`, packed locally or downloaded."""
         digest = job[DIGEST_FIELD]
         with contextlib.suppress(InvalidValue):
             if (archive := self._pack(job, file, plan["user"])).digest == digest:
@@ -141,7 +153,7 @@ class Shipper:
 
 
 def _require_same_entries(job: Json, stored: contents.Contents) -> None:
-    """Refuse an edit of `files` that the stored archive does not reflect."""
+    """Raise InvalidValue if the job's `files` field no longer matches the stored archive."""
     entries = parse_entries(job)
     for entry in entries:
         if entry.path != "." and str(member_of(entry.path)) not in stored:

@@ -10,7 +10,7 @@ from frameworks.jobs.protocol import Json
 
 def local_path(file: str, source: str) -> Path:
     """Resolve a path that a job file names."""
-    # Unlike Path.expanduser, this accepts an unknown user.
+    # Unlike Path.expanduser, os.path.expanduser does not raise for an unknown "~user".
     return Path(file).parent / os.path.expanduser(source)  # noqa: PTH111
 
 

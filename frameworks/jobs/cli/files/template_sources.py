@@ -22,7 +22,7 @@ def sources_of(job: Json) -> list[str]:
 
 
 def source_at(job: Json, field: str) -> str | None:
-    """Return the local file of the template that an error's field names, if there is one."""
+    """Return the local file of the template at `field`, such as "templates[0]", or None."""
     found = (each for n, each in enumerate(_listed(job)) if field == f"templates[{n}]")
     return next((each.get("source") for each in found if isinstance(each, dict)), None)
 

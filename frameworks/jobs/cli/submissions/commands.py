@@ -193,7 +193,7 @@ def _control(
     verb: str,
     act: Callable[[int, int | str | None], int],
 ) -> int:
-    # A mistyped number is reported before anything changes.
+    # Look up all submissions first, so that a mistyped number fails before anything changes.
     found = [targets.find(session.client, each) for each in dict.fromkeys(numbers)]
     given = ",".join(indices) if indices else None
     changes = []

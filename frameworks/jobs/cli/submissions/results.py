@@ -29,7 +29,7 @@ def _selected(targets: Sequence[Target]) -> dict[int, set[int | None]]:
 
 
 def narrowed(submissions: list[Submission], targets: Sequence[Target]) -> list[Submission]:
-    """Remove the records that the targets do not select."""
+    """Keep only the records of the indices that `targets` select in each submission."""
     selected = _selected(targets)
     for each in submissions:
         if None not in (indices := selected.get(each.number, {None})):

@@ -69,7 +69,7 @@ _RECORDS: Final = (
 
 
 def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
-    """Print submissions, followed by the records that they have."""
+    """Print submissions, followed by the records of their indices, if any."""
     rows = list(map(row_of, submissions))
     if as_json:
         display.show_json({"submissions": rows})
@@ -82,8 +82,9 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
 
 
 def mention_queue(client: JobClient, jobs: Json) -> None:
-    """Say how many active submissions the list of jobs leaves out."""
-    # A reply without `storage` means that the job scheduler is not running. Avoid starting it.
+    """Print the number of active submissions that the job list does not show."""
+    # A reply without `storage` means that the job scheduler is not running. Return early, because
+    # listing submissions would start the scheduler.
     if "storage" not in jobs or "warning" in jobs:
         return
     listed = {job["name"] for job in jobs["jobs"]}

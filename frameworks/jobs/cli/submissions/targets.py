@@ -1,4 +1,4 @@
-"""Find the submissions that arguments name. Functions raise MesosPyError."""
+"""Resolve command-line arguments to submissions. The functions raise MesosPyError."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ _OUTCOMES: Final[tuple[Literal["success", "failure", "any"], ...]] = ("success",
 
 
 class Target(NamedTuple):
-    """A submission without its records, and the index that the argument selects, if any."""
+    """The submission that an argument names. `only` is the index that it selects, if any.
+
+    The submission is loaded without the records of its indices.
+    """
 
     submission: Submission
     only: int | None
@@ -34,7 +37,11 @@ class Target(NamedTuple):
 
 
 def find(client: JobClient, text: str, field: str = "NUMBER") -> Target:
-    """Look up NUMBER, NUMBER_INDEX, the number of an index, or the name of a submission's job."""
+    """Look up the submission that a command-line argument names.
+
+    `text` is NUMBER, NUMBER_INDEX, the number assigned to one index, or the name of the
+    submission's job.
+    """
     if (match := _NUMBER.fullmatch(text)) is None:
         if not (named := client.submissions(job=text, records=False).submissions):
             raise NotFound("submission", text)

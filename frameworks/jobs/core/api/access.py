@@ -28,7 +28,7 @@ def may_view(caller: Caller, user: str) -> bool:
 
 
 def visible_jobs(s: State, caller: Caller) -> list[Job]:
-    """Return the jobs that the caller may see, by name."""
+    """Return the jobs that the caller may see, sorted by name."""
     users = {job.current.user for job in s.jobs.values()}
     allowed = {user for user in users if may_view(caller, user)}
     return [job for _, job in sorted(s.jobs.items()) if job.current.user in allowed]
@@ -37,7 +37,8 @@ def visible_jobs(s: State, caller: Caller) -> list[Job]:
 def is_own(caller: Caller, job: Job) -> bool:
     """Return whether the caller owns a job and may stop it.
 
-    Such a caller can see the job's status and end it, even after losing the right to its user.
+    Such a caller can see the job's status and stop the job, even after losing access to the job's
+    Unix user.
     """
     owner = job.current.owner
     is_owner = owner is not None and owner == caller.principal
@@ -59,7 +60,10 @@ def find(s: State, caller: Caller, name: str) -> Job:
 
 
 def find_to_change(s: State, caller: Caller, name: str) -> Job:
-    """Return a job that the caller may stop. A denial is audited even if the job is hidden."""
+    """Return the named job if the caller may stop it.
+
+    A denial goes to the audit log, even if the job is hidden and the caller gets NotFound.
+    """
     if (job := s.jobs.get(name)) is not None:
         with concealed(may_view(caller, job.current.user), NotFound("job", name)):
             require_control(caller, job)
@@ -83,7 +87,10 @@ def require_launch(s: State, caller: Caller, version: Version) -> None:
 
 
 def _charged_bytes(s: State, job: Job, version: Version) -> int:
-    """Return the job's stored size, plus an allowance for its history and missing instances."""
+    """Return the bytes that a job counts against the storage limits.
+
+    This is the job's stored size, plus an allowance for its history and unlaunched instances.
+    """
     missing = max(0, version.spec.instances - len(job.attempts)) if job.type == SERVICE else 0
     return max(MIN_JOB_BYTES, s.journal.job_bytes[job.id]) + INSTANCE_BYTES * missing
 
@@ -120,7 +127,7 @@ def _only_scales_down(old: Version, new: Version) -> bool:
 
 
 def growth(s: State, job: Job, version: Version) -> int:
-    """Return the most bytes that installing a version adds to the job's charge."""
+    """Return an upper bound on the storage bytes that installing a version adds to a job."""
     before = _charged_bytes(s, job, job.current) if job.versions else 0
     return max(0, _charged_bytes(s, job, version) - before) + len(store.encode(version))
 
@@ -136,7 +143,8 @@ def require_space(
     if job.versions and _only_scales_down(job.current, version):
         return
     if (stable := job.stable) is not None:
-        # Until the update is promoted, additional instances run the stable version.
+        # Until the update is promoted, additional instances run the stable version. Check that
+        # version's labels against the new instance count too.
         check_label_size(stable.spec, version.spec.instances, f"version {stable.number}'s")
     promised = sum(pending.values())
     require_bytes(s, job, version, promised + len(store.encode(version)))
@@ -159,7 +167,7 @@ def require_queue_space(s: State, submission: Submission, version: Version) -> N
 
 
 def require_framework(s: State, version: Version, pending: Iterable[Version] = ()) -> None:
-    """Raise TooLarge if the version needs a new framework and its owner already has too many."""
+    """Raise TooLarge if a version needs a new framework that would exceed its owner's limit."""
     if s.find_framework(version) is None:
         accounts = {each.account for each in s.frameworks.values()}
         accounts.update(each.account for each in pending)

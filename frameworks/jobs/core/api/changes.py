@@ -1,4 +1,4 @@
-"""The requests that change a job. Each is checked completely before it changes anything."""
+"""Handlers for the requests that change a job. Each validates fully before changing anything."""
 
 from __future__ import annotations
 
@@ -34,17 +34,17 @@ MAX_REQUEST_IDS: Final = 8
 
 @dataclass(slots=True)
 class Outcome:
-    """What a request did."""
+    """The result of a request to change a job."""
 
     changed: bool = True
     run: int | None = None
     warnings: list[str] = field(default_factory=list)
-    # Further keys of the reply.
+    # Additional keys to include in the reply.
     details: dict[str, object] = field(default_factory=dict)
 
 
 def is_current(job: Job, version: Version) -> bool:
-    """Return whether a version repeats the job's definition."""
+    """Return whether `version` has the same definition as the job's current version."""
 
     def content(each: Version) -> object:
         # Port equality ignores the service port and the labels, so compare all fields.
@@ -66,7 +66,7 @@ def install(
     resume: bool = False,
     is_rollback: bool = False,
 ) -> Outcome:
-    """Make a checked version the current one.
+    """Make a validated version the job's current version.
 
     With `resume`, also start a stopped job. With `is_rollback`, the update has no canaries, and
     halts if it fails.
@@ -103,7 +103,7 @@ def remember(s: State, job: Job, request_id: str, result: list[Any]) -> None:
 
 
 def finish(s: State, caller: Caller, job: Job, action: str, outcome: Outcome) -> None:
-    """Audit a change, and end its atomic write."""
+    """Record a job change in the audit log, and end the change's atomic registry write."""
     if outcome.changed:
         version = job.current
         caller.record(f"job_{action}", job=job.name, owner=version.owner, version=version.number)
@@ -122,7 +122,8 @@ def _install_service(
         update.version = job.current.number
         s.save(job, update)
     elif changed or update.state != "complete":
-        # Stopping and starting must not promote a canary.
+        # A `fresh` update skips the canary phase. Do not set `fresh` if the previous update was
+        # never promoted, or stopping and starting the job would promote its canaries.
         fresh &= update.promoted
         updates.begin(
             s, job, fresh=fresh, is_rollback=is_rollback or update.state == "rolling_back"
@@ -145,7 +146,8 @@ def starts_run(s: State, job: Job, new: Version) -> bool:
         return all(supersedes_runs(job.versions[run.version], new) for run in job.active_runs)
     if not job.runs or supersedes_runs(job.current, new) or job.spec.paused:
         return True
-    # After a rollback, a service's next update would wait for a run of the restored version.
+    # Run the job if a service depends on it and its current version has not run, as after a
+    # rollback. Otherwise the service's next update would keep waiting for that run.
     services = (e for e in s.jobs.values() if e.type != BATCH and e.current.owner == new.owner)
     if not dependencies.has_run_current(job) and any(job.name in e.spec.after for e in services):
         return True
@@ -248,7 +250,7 @@ def scale(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
 
 
 def restart(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
-    """Replace all instances, as an update does."""
+    """Replace all instances, in a rolling update."""
     if job.type == BATCH:
         raise InvalidValue("type", job.type, "cannot be restarted; `job start` adds a run")
     if job.stopped:
@@ -290,7 +292,7 @@ def _already_rolled_back(job: Job) -> str:
 def _default_target(job: Job) -> Version:
     if (previous := rollbacks.previous(job)) is not None:
         return previous
-    # With only one release, there may still be an unfinished restart to undo.
+    # There is no earlier definition to return to, but an unfinished `job restart` can be undone.
     if job.stable is not None and job.stable.revision != job.current.revision:
         return job.stable
     raise Conflict(f"job {job.name!r} has no earlier stable version; name one from its history")
@@ -306,7 +308,7 @@ def stored_version(job: Job, given: object) -> Version:
 
 
 def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
-    """Let an update replace the remaining instances."""
+    """Accept an update's canaries, so that the update replaces the remaining instances."""
     access.require_launch(s, caller, job.current)
     if job.update is None or job.update.state not in ("canary", "awaiting_promotion"):
         raise Conflict(f"job {job.name!r} has no canaries to promote")
@@ -340,10 +342,10 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
 
 
 def _describe_uses(job: Job, name: str) -> Iterator[str]:
-    """Yield a warning for each way in which a job depends on the job of this name."""
+    """Yield a warning for each way in which `job` depends on the job called `name`."""
     if name in job.spec.after:
         yield f"job {job.name!r} names this job in after"
-    # Until an update or a run ends, tasks of an earlier version may have to start.
+    # Check earlier versions too, because their tasks may still start until an update or run ends.
     versions_in_use = [job.current, *(job.versions[run.version] for run in job.active_runs)]
     if job.type != BATCH and job.stable is not None:
         versions_in_use.append(job.stable)

@@ -1,4 +1,4 @@
-"""Turn a request into a version, and compare versions. No result or error contains a secret."""
+"""Build and compare job versions, without exposing secrets in diffs or errors."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, TooLarge
 
 MAX_DEFINITION_BYTES: Final = 64 * 1024
-# A submission may carry a script and a login environment, and usually has only one version.
+# Submissions get a higher limit, because they may include a script and the user's shell
+# environment, and usually store only one version.
 MAX_SUBMISSION_BYTES: Final = 256 * 1024
 
 
@@ -33,7 +34,10 @@ def version_from(
     default_user: str,
     max_bytes: int = MAX_DEFINITION_BYTES,
 ) -> Version:
-    """Build the version that an apply asks for. `author` becomes the owner of an anonymous job."""
+    """Build the job version that an apply request describes.
+
+    If the job has no owner yet, `author` becomes its owner.
+    """
     old = job.current if job is not None else None
     owner = old.owner if old is not None and old.owner is not None else author
     defaults = _defaults(body, old, author)
@@ -64,14 +68,14 @@ def version_from(
 
 
 def _defaults(body: Mapping[str, Any], old: Version | None, author: str | None) -> dict[str, Any]:
-    """Return the role and user for a file that names none.
+    """Return the role and user to use if the job file omits them.
 
     A job keeps its current role and user, so that the result does not depend on who applies the
     file. The submitter's defaults apply only if the job is new or gets its first owner, or if the
     owner removes the field.
     """
     given = fields.table("defaults", body.get("defaults", {}), ("role", "user"))
-    # Only Marathon's routes can set this key.
+    # `restores` holds an earlier version that is being restored. Only the Marathon API sets it.
     if (restored := body.get("restores")) is not None:
         return {"role": restored.role, "user": restored.user}
     if old is None or (given and old.owner is None and author is not None):
@@ -119,7 +123,10 @@ def _registry_config(secrets: Mapping[str, object], spec: JobSpec, stored: str) 
 
 
 def _check_files(body: Mapping[str, Any], version: Version, job: Job | None) -> None:
-    """Refuse files that the tasks could not fetch, because an upload belongs to one Unix user."""
+    """Reject a job whose tasks could not fetch its uploaded files.
+
+    An upload belongs to one Unix user, which must be the user that the tasks run as.
+    """
     if not version.document.get("files"):
         fields.refuse(body, ("files_user",), "applies only to a job with files")
         return
@@ -147,7 +154,10 @@ def _check_contents(version: Version, limit: int) -> None:
 
 
 def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> list[str]:
-    """Validate `after` and set `version.gates`. Return warnings about missing jobs."""
+    """Validate the job's dependencies in `after`, and return warnings about missing jobs.
+
+    Also sets `version.gates`.
+    """
     spec, warnings = version.spec, []
     planned = {each.spec.name: each.spec.after for each in pending}
     for name in (each for each in spec.after if each not in planned):
@@ -172,7 +182,7 @@ def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> 
 
 
 def diff(old: Version | None, new: Version) -> list[dict[str, object]]:
-    """List the fields that differ."""
+    """List the fields that differ between two versions of a job."""
     before, after = {} if old is None else _flatten(old), _flatten(new)
     changes: list[dict[str, object]] = [
         {"field": key, "old": before.get(key), "new": after.get(key)}
@@ -181,7 +191,8 @@ def diff(old: Version | None, new: Version) -> list[dict[str, object]]:
     ]
     for change in changes:
         if change["field"] == DIGEST_FIELD:
-            # A client needs the users to read and compare the two uploads.
+            # Each upload belongs to a Unix user, which a client must know to download and compare
+            # the archives.
             change.update(old_user=before.get("user"), new_user=new.user)
     for kind in ("secret_env", "secret_files") if old is not None else ():
         for name, value in getattr(new, kind).items():

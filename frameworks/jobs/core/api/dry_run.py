@@ -1,4 +1,4 @@
-"""Predict what an apply would restart, and what would not fit."""
+"""Predict which instances an apply would restart, and how many would not fit on the cluster."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
 
-# The fields that a task keeps from its launch, and their attributes in `JobSpec`.
+# Job fields that cannot change for a running task, mapped to their `JobSpec` attributes.
 _FIXED_AT_LAUNCH: Final = {
     "priority": "priority",
     "preemptible": "preemptible",
@@ -27,7 +27,7 @@ _KILL_POLICY: Final = ("kill_signal", "kill_grace_s")
 
 
 def continues_with(job: Job, run: Run, new: Version) -> bool:
-    """Return whether an active run can start its remaining tasks from another version."""
+    """Return whether an active run can start its remaining tasks from the version `new`."""
     return job.versions[run.version].revision == new.revision and (
         run.instances == new.spec.instances
     )
@@ -58,7 +58,8 @@ def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[st
         for each in job.attempts.values()
         if each.revision == new.revision and each.run in following and not each.stopping
     ]
-    # Compare each task's own settings, because a rollback may restore the value that it has.
+    # Compare with the settings that each task was launched with. After a rollback, a task may
+    # already have the new value.
     stale = {
         name: sum(getattr(launched, key) != value for launched in staying)
         for name, key in _FIXED_AT_LAUNCH.items()
@@ -85,7 +86,7 @@ def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[st
 
 
 def _changes_only_minimum(job: Job, new: Version) -> bool:
-    """Return whether a service's minimum of ready instances changes while its count does not.
+    """Return whether a service's minimum of ready instances changes but `instances` does not.
 
     The master reads this minimum from the newest task, so it sees the change only after a launch.
     """

@@ -1,4 +1,8 @@
-"""Service discovery. Revisions are digests, so they reveal nothing about other tenants' jobs."""
+"""Service discovery: the addresses of ready instances.
+
+A listing's revision is a hash of the listed jobs' endpoints, so it reveals nothing about changes to
+other tenants' jobs.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ _NOT_IN_LABELS: Final = re.compile(r"[^A-Za-z0-9_]")
 
 
 def listing(jobs: Iterable[Job], port: str | None) -> dict[str, Any]:
-    """Return the ready endpoints of jobs, or only those of a named port, and their revision."""
+    """Return the jobs' ready endpoints and the listing's revision. `port` filters by port name."""
     revision, found = hashlib.blake2b(digest_size=8), []
     for job in jobs:
         digest, own = _endpoints(job)
@@ -61,7 +65,8 @@ def _endpoints(job: Job) -> tuple[bytes, list[dict[str, Any]]]:
             for port, number in zip(
                 job.version_of(attempt).spec.task.ports, attempt.ports, strict=True
             )
-            # An adopted instance of another version may lack a port.
+            # A task that was adopted after a registry restore may run a version without this port.
+            # The port number is then 0.
             if number
         ]
         job.endpoints = hashlib.blake2b(encode(found), digest_size=16).digest(), found

@@ -32,5 +32,5 @@ def body_of(body: object, *keys: str) -> Json:
 
 
 def number_of(text: str) -> object:
-    """Convert digits to an integer, and leave other text for `fields` to refuse."""
+    """Convert a string of digits to an integer. Return other text unchanged, to fail validation."""
     return int(text) if text.isdecimal() and len(text) < 20 else text

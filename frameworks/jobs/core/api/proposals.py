@@ -23,7 +23,7 @@ NOT_DURABLE: Final = "the master has no --work-dir or --zk, so it forgets its jo
 
 
 class Proposal(NamedTuple):
-    """A version that may be installed."""
+    """A validated job version that is ready to install. `growth` is its storage cost in bytes."""
 
     job: Job
     version: Version
@@ -56,7 +56,8 @@ def require_editor(caller: Caller, job: Job) -> None:
         raise Forbidden(f"name: {job.name!r}: another owner uses this name", **error.fields)
     access.require_control(caller, job)
     if caller.principal != job.current.owner:
-        # The stored secrets could otherwise be moved to a user whose tasks the editor can read.
+        # Require the right to run as the job's current user. Otherwise the editor could change the
+        # job to a user whose tasks the editor can read, and obtain the stored secrets.
         caller.require(Action.RUN_TASKS, job.current.user)
 
 
@@ -68,7 +69,10 @@ def check(
     body: Mapping[str, Any],
     earlier: Sequence[Proposal] = (),
 ) -> Proposal:
-    """Check the body of an apply, as if `earlier` had been installed. Raises MesosPyError."""
+    """Validate an apply request as if the `earlier` proposals were installed.
+
+    Raises MesosPyError.
+    """
     s, existing = scheduler.state, job if job.versions else None
     pending = {each.version: each.growth for each in earlier}
     build = partial(definitions.version_from, body, spec, existing)
@@ -108,7 +112,7 @@ def _runs_without_owner(s: State, job: Job) -> bool:
 def install(
     s: State, caller: Caller, proposal: Proposal, *, resume: bool = True, cause: str = "apply"
 ) -> changes.Outcome:
-    """Make a checked version the current one."""
+    """Make a proposal's version the current version of its job."""
     job, version, warnings, _ = proposal
     s.jobs[job.name] = job
     last_run = job.last_run

@@ -1,4 +1,4 @@
-"""Dispatch a request, and apply the checks that all changes share."""
+"""Route jobs API requests, and run the checks that all job changes share."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ def handle(
 ) -> Json | list[Json]:
     """Answer a request for a path below /jobs/v1. Raises MesosPyError.
 
-    The reply must not be sent until the writes of the next round are durable. `scope` is the number
-    of the submission to which the caller's credential is confined.
+    The reply must not be sent until the registry writes of the next scheduling round are durable.
+    `scope` is the number of the submission to which the caller's credential is confined.
     """
     s = scheduler.state
     scheduler.read_clock()
@@ -126,7 +126,10 @@ def _of_type(s: State, caller: Caller, kind: str) -> Json:
 
 
 def _is_listed(job: Job) -> bool:
-    """Return False for the idle jobs of unnamed submissions, of which there may be thousands."""
+    """Return whether a job appears in the job list.
+
+    The idle jobs of unnamed submissions are omitted, because there may be thousands.
+    """
     submission = job.submission
     return submission is None or submission.is_named or bool(job.attempts) or job.is_charged
 
@@ -135,7 +138,7 @@ def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, s
     if not action:
         limit = number_of(query_of(query, "limit").get("limit", "1000"))
         return views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
-    # An earlier version may have run as another user.
+    # Check access to each version, because an earlier version may have run as another Unix user.
     visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
     if action == "history":
         query_of(query)
@@ -149,7 +152,8 @@ def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, s
 def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | list[Json]:
     name, port = query.get("job"), query.get("port")
     if caller.may_all(Action.VIEW_CONTAINERS):
-        # A monitoring identity finds every service, without reading its definition.
+        # Let a monitoring identity discover the endpoints of all services, even if it may not read
+        # their job definitions.
         caller = UNRESTRICTED
     jobs = access.visible_jobs(s, caller) if name is None else [access.find(s, caller, name)]
     if fields.choice("format", query.get("format", "json"), "json", "prometheus") == "json":
@@ -185,8 +189,8 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
             reply | details | {"unplaced": count, "unplaced_reason": reason, "user": version.user}
         )
     reply = _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal))
-    # Confirming adopted instances takes one write each, so do it after the atomic write of the
-    # apply.
+    # `adoption.confirm` makes one registry write per instance, so call it after the apply's atomic
+    # write has ended.
     reply["warnings"] += adoption.confirm(s, job)
     return reply | details
 

@@ -20,7 +20,7 @@ _VHOST_LABEL: Final = re.compile(r"HAPROXY_\d+_VHOST")
 
 
 def collisions(s: State, job: Job, version: Version) -> list[str]:
-    """Return a warning for each name in a version's labels that another owner's job also uses."""
+    """Return a warning for each route in a version's labels that another owner's job also uses."""
     if not (own := _claims(version)):
         return []
     others = (each.current for each in s.jobs.values() if each is not job and not each.deleting)

@@ -90,7 +90,7 @@ def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
 
 
 def _continue(s: State, job: Job, held: list[Run]) -> Outcome:
-    """Continue the runs that a restore has held, instead of adding a run."""
+    """Resume the runs that were put on hold by a registry restore, instead of adding a run."""
     repeats.release(s, job)
     s.wake(job)
     warnings = [f"run {run.number} continues from its restored state" for run in held]
@@ -139,7 +139,7 @@ def _describe_overlap(s: State, job: Job, names: str) -> list[str]:
 
 
 def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> Run:
-    """Start the run, and add warnings about its time and its parents."""
+    """Start a manual run, and add warnings about its scheduled time and its parent jobs."""
     inherited_s = parents.time_s(s, job)
     if time_s is None:
         time_s = float(int(s.now.wall_s)) if inherited_s is None else inherited_s
@@ -186,7 +186,7 @@ def _parse_time(s: State, job: Job, given: object) -> float:
 def _parse_text(s: State, job: Job, given: str) -> float:
     sources = sorted(parents.sources(s, job, job), key=lambda each: each.name)
     scheduled = [each for each in sources if each.spec.schedule]
-    # `job status` prints times with the name of the zone.
+    # Accept the " UTC" suffix, so that times can be copied from `job status`.
     text = given.strip().replace(" UTC", "Z")
     try:
         moment = datetime.fromisoformat(text)

@@ -18,7 +18,7 @@ Json: TypeAlias = dict[str, Any]
 
 
 def summary(s: State, job: Job) -> Json:
-    """Return a job's row in the list."""
+    """Return a job's row in the job list."""
     version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
     ready = len({(each.run, each.index) for each in live if each.ready})
     last_run = job.last_run
@@ -63,7 +63,7 @@ def _warning(s: State, job: Job) -> str:
 
 
 def status(s: State, job: Job, limit: int) -> Json:
-    """Return the summary with the first `limit` tasks, the runs and the reasons for waiting."""
+    """Return a job's summary, its first `limit` tasks, its runs and why its instances wait."""
     live = job.attempts.values()
     first = heapq.nsmallest(limit, live, key=lambda each: (each.run, each.index, each.start_s))
     frameworks = {each.framework_id for each in live} | {each["framework_id"] for each in job.ended}

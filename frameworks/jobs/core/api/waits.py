@@ -37,7 +37,7 @@ def count(s: State, job: Job) -> int:
 
 
 def is_blocked(s: State, job: Job) -> bool:
-    """Return whether the master makes some of the job's instances wait."""
+    """Return whether the master reports that some of the job's instances cannot start yet."""
     rooms = (each.room for want in job.wants if (each := s.find_framework(want.version)))
     return any(room is not None and job.name in room.view.outlook.blocked for room in rooms)
 

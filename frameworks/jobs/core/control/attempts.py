@@ -1,4 +1,4 @@
-"""Stop, give up and retry attempts, in the same way for every type of job."""
+"""Stop, abandon and retry the tasks (`Attempt` records) of any type of job."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import KillPolicy
 
 MAX_ENDED: Final = 10
-# The most stale tasks that each framework remembers. If a forgotten task returns, it is listed as
-# an orphan.
+# How many abandoned ("stale") tasks each framework remembers, to kill them if they return. A task
+# that returns after being forgotten is listed as an orphan.
 MAX_STALE: Final = 10_000
 # How long Marathon clients may take to attach their event streams to a restarted scheduler.
 RECONNECT_S: Final = 20.0
@@ -40,7 +40,7 @@ def is_due(s: State, job: Job, wall_s: float, max_sleep_s: float = math.inf) -> 
 
 
 def stop(s: State, job: Job, attempt: Attempt, reason: str) -> None:
-    """Withdraw an attempt from discovery. `tend` kills it after the drain time."""
+    """Remove an attempt from service discovery. `tend` kills the task after its drain time."""
     if not attempt.stopping or attempt.is_revoked or attempt.is_requeued:
         attempt.stopping, attempt.stopped_round = reason, s.round
         s.save(job, attempt)
@@ -57,8 +57,8 @@ def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None])
                 on_given_up(s, job, attempt)
                 s.journal.seal()
         elif attempt.stopped_round == s.round:
-            # Wait one round. The drain time starts only when the removal from discovery is stored
-            # and clients can see it.
+            # Wait one scheduling round, so that the removal from service discovery is stored and
+            # visible to clients before the drain time starts.
             s.wake(job)
         elif attempt.is_revoked and (attempt.revocation or attempt.dying):
             continue  # Leave the kill to the master, which records it as a preemption.
@@ -88,7 +88,8 @@ def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:
     if run is None or run.end_s or not run.verdict or run.message == Attempt.REQUEUED:
         return ordered_stop(spec.kill_signal)
     if run.verdict == Verdict.RESTART:
-        # Another member of the gang was interrupted.
+        # The gang is restarting because another member was interrupted, so prefer the preemption
+        # signal.
         return ordered_stop(spec.preemption_signal or spec.kill_signal)
     # A member may have failed because the gang is being preempted. Pass both signals, because the
     # master tells the agent whether this is a preemption.
@@ -96,7 +97,7 @@ def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:
 
 
 def hurry(s: State, job: Job, grace_s: float, stopped: Iterable[Attempt]) -> None:
-    """Kill stopped attempts without their drain time, and allow them at most `grace_s`."""
+    """Kill stopping attempts now, skipping their drain time. Cap the grace period at `grace_s`."""
     for each in stopped:
         each.max_grace_s, each.kill_s, each.kill_sent = grace_s, s.now_s, False
     s.wake(job)
@@ -109,7 +110,10 @@ def kill(
     grace_s: float | None = None,
     stop: KillPolicy.Stop | None = None,
 ) -> None:
-    """Queue a kill on a subscribed framework. `stop` applies only together with `grace_s`."""
+    """Queue a KILL call for a task. The framework must be subscribed.
+
+    The signals in `stop` apply only if `grace_s` is given.
+    """
     assert framework.link is not None
     call = Call.Kill()
     call.task_id.value, call.agent_id.value = task_id, agent_id
@@ -120,13 +124,15 @@ def kill(
 
 
 def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
-    """Return whether the wait for a lost attempt is over."""
+    """Return whether the scheduler can stop waiting for a lost task to come back."""
     if job.deleting or _is_cancelled(job, attempt):
         return True
     if (wait_s := job.spec.replace_after_s) == math.inf:
-        # An agent that the master has forgotten cannot be marked gone.
+        # With replace_after = "never", the task normally waits until its agent is marked gone. That
+        # is impossible if the master has forgotten the agent and reports TASK_UNKNOWN.
         return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type == "system")
-    # The stopped members of an active gang are replaced, so `replace_after` applies to them.
+    # Give up on a stopping task at once, unless its run is still active. A stopped member of an
+    # active gang will be replaced, so `replace_after` must pass first.
     if attempt.stopping and all(run.number != attempt.run for run in job.active_runs):
         return True
     return attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s)
@@ -151,7 +157,7 @@ def _give_up(s: State, job: Job, attempt: Attempt) -> None:
 
 
 def remove(s: State, job: Job, attempt: Attempt) -> None:
-    """Forget an attempt."""
+    """Delete an attempt from its job, its framework and the registry."""
     framework = s.frameworks[attempt.framework_id]
     del job.attempts[attempt.task_id], framework.tasks[attempt.task_id]
     job.freed_s = s.now_s
@@ -186,7 +192,8 @@ def record_end(s: State, job: Job, attempt: Attempt, state: str, code: int | Non
 def retry(s: State, job: Job, attempt: Attempt, failures: int, delay_s: float = 0.0) -> None:
     """Schedule a retry for the index of a removed attempt.
 
-    A service refills its indices anyway, so it gets a retry record only after a failure.
+    A service restarts missing instances anyway, so it needs a `Retry` record only for the backoff
+    after a failure.
     """
     if (attempt.stopping and not attempt.is_requeued) or not (attempt.run or failures):
         return

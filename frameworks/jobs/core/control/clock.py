@@ -1,8 +1,8 @@
-"""Keep durations right when the wall clock is set.
+"""Keep timeouts and backoffs correct when the wall clock jumps.
 
-Records hold Unix times, because the monotonic clock does not survive a restart. A timeout or a
-backoff must not change its length when the wall clock does, so those times move with the clock.
-`triggers` adjusts the schedules, which follow the wall clock on purpose.
+Records hold Unix times, because the monotonic clock does not survive a restart. When the wall clock
+jumps, the stored times are shifted equally, so that each timeout and backoff keeps its length.
+Schedules follow the wall clock on purpose, and `triggers` adjusts them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _MIN_JUMP_S: Final = 2.0
 
 
 def advance(s: State, now: Now) -> None:
-    """Set the time. If the wall clock has jumped, move the stored times by the same amount."""
+    """Update `s.now`. If the wall clock has jumped, shift the stored times by the same amount."""
     jump_s = (now.wall_s - s.now.wall_s) - (now.monotonic_s - s.now.monotonic_s)
     before, s.now = s.now, now
     if abs(jump_s) >= _MIN_JUMP_S:
@@ -50,8 +50,8 @@ def _shift(s: State, job: Job, jump_s: float) -> None:
 def limit_stored_times(s: State) -> None:
     """Clamp stored times that lie in the future because the previous scheduler's clock was ahead.
 
-    The size of a jump across a restart is unknown, so each wait starts again. The waits of a
-    `Retry` and an `Update` are monotonic, and need no correction.
+    The size of a jump across a restart is unknown, so each affected timeout or backoff starts
+    again. `Retry` and `Update` use monotonic timers, and need no correction.
     """
     latest_s = s.now.wall_s + _MIN_JUMP_S
     for job in s.jobs.values():

@@ -1,4 +1,4 @@
-"""The variables that programs written for Marathon or Chronos expect."""
+"""The environment variables that programs written for Marathon or Chronos expect."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 from frameworks.jobs.core.state.records import Attempt, Run, Version
 
 _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_]+")
-# Marathon omits longer labels.
+# Marathon sets no environment variable for a label that is longer than this.
 _MAX_LABEL: Final = 511
 
 
@@ -19,7 +19,7 @@ def timestamp(wall_s: float) -> str:
 
 
 def variables(version: Version, run: Run | None, attempt: Attempt) -> dict[str, str]:
-    """Return the variables that the job's `compat_env` selects."""
+    """Return the environment variables that the job's `compat_env` selects."""
     if (system := version.spec.task.compat_env) is None:
         return {}
     return _marathon(version, attempt) if system == "marathon" else _chronos(version, run, attempt)

@@ -1,8 +1,11 @@
-"""Dependencies in `after` that involve a service. See `parents` for two batch jobs.
+"""Dependencies between jobs (the `after` field) that involve a service.
 
-A *gate* is a job of the other kind in `after`. A batch job gates a service's update until its
-current definition has succeeded. A service gates the tasks of a batch job until it is ready, but
-never starts a run.
+For example, a web service lists a database migration in `after`. The service's update then waits
+until the migration's current definition has succeeded. Conversely, if a batch job lists a service,
+the batch job's tasks wait until the service is ready. A service never triggers a run.
+
+In both cases, the listed job is called a *gate*. See `parents` for dependencies between two batch
+jobs.
 """
 
 from __future__ import annotations
@@ -29,7 +32,10 @@ def find_parent(s: State, version: Version, name: str) -> Job | None:
 
 
 def gates_of(s: State, version: Version) -> tuple[str, ...]:
-    """Return a version's gates. A missing job keeps the kind that it was last known to have."""
+    """Return the gates: the jobs in `after` that delay a version but never trigger a run.
+
+    A missing job counts as a gate if it is a gate of the current version.
+    """
     spec, job = version.spec, s.jobs.get(version.spec.name)
     if spec.schedule:
         return spec.after
@@ -53,19 +59,19 @@ def hold(s: State, job: Job, run: Run) -> str:
 
 
 def holds_update(gate: Job, job: Job) -> bool:
-    """Return whether a batch job in `after` keeps a service's update waiting."""
+    """Return whether the update of the service `job` must wait for the batch job `gate`."""
     return bool(_batch_problem(gate)) and not _is_restart(job)
 
 
 def _is_restart(job: Job) -> bool:
-    """Return whether an update only replaces the instances of the release that already runs."""
+    """Return whether an update only restarts the instances, without a new job definition."""
     if job.update is None or job.update.fresh or (stable := job.stable) is None:
         return False
     return rollbacks.same_release(stable, job.current)
 
 
 def failure(s: State, job: Job) -> str:
-    """Describe a failed batch job that holds up this job's update or run, directly or not."""
+    """Describe a failed batch job that directly or indirectly blocks this job's update or run."""
     queue, known = [job], {job}
     for child in queue:
         for name in _awaited(s, child, is_first=child is job):
@@ -118,7 +124,7 @@ def _run_problems(s: State, job: Job, run: Run) -> Iterator[tuple[str, str]]:
 
 
 def watch(s: State, job: Job, name: str) -> None:
-    """Wake a job when the job of this name changes."""
+    """Wake `job` when the job called `name` changes."""
     s.dependents.setdefault(name, {})[job] = None
     s.wake(job, s.now_s + _RECHECK_S)
 
@@ -133,10 +139,10 @@ def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
 
 
 def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
-    """Yield the unfinished apps in earlier steps of the job's own deployment from /v2."""
+    """Yield the unfinished apps in earlier steps of the job's Marathon deployment."""
     own = job.update
     assert own is not None
-    # A deployment that release 0.3.0 began has no steps.
+    # A deployment that was started by release 0.3.0 has no steps, so use `after` instead.
     for other in s.jobs.values() if own.step else matching(s, job.current, job.spec.after):
         update = other.update
         if update is None or update.deployment != own.deployment or 0 < own.step <= update.step:
@@ -160,7 +166,8 @@ def _service_problem(parent: Job | None, *, may_update: bool = False) -> str:
 def _batch_problem(parent: Job) -> str:
     name, result = parent.name, _result(parent)
     is_good = result is not None and result.state == "succeeded"
-    # Ignore active scheduled runs after a success, because overlapping runs would block forever.
+    # Once the parent has succeeded, ignore its active scheduled runs. If those runs always overlap,
+    # the service would otherwise wait forever.
     if active := [run for run in parent.active_runs if not (is_good and run.cause == "schedule")]:
         return f"has not finished run {active[0].number}; see `mesos-py job status {name}`"
     if result is None:
@@ -169,7 +176,7 @@ def _batch_problem(parent: Job) -> str:
 
 
 def _failed_run(job: Job) -> str:
-    """Describe how a batch job's current definition failed, unless it is running again."""
+    """Describe why a batch job's current definition failed. Return "" if a run is active."""
     if job.active_runs or (run := _result(job)) is None or run.state == "succeeded":
         return ""
     what = "failed" if run.state == "failed" else "was stopped"
@@ -178,18 +185,20 @@ def _failed_run(job: Job) -> str:
 
 
 def has_run_current(job: Job) -> bool:
-    """Return whether the latest ended run of a batch job had its current task and count."""
+    """Return whether the job's last ended run used the current revision and instance count."""
     return _result(job) is not None
 
 
 def _result(job: Job) -> Run | None:
-    """Return the latest ended run, if it had the job's current task and count."""
+    """Return the job's last ended run if it used the current revision and instance count."""
     ended = (run for run in reversed(job.runs.values()) if run.end_s is not None and not run.times)
     if (run := next(ended, None)) is None or run.instances != job.spec.instances:
         return None
     revision = job.current.revision
     if (version := job.versions.get(run.version)) is not None:
         return run if version.revision == revision else None
-    # The version was pruned. A revision has the number of its first version.
+    # The run's version was pruned, so infer its revision. A revision is numbered after the version
+    # that introduced it. The run counts if the current revision already existed, and all later
+    # versions share that revision.
     later = (each for each in job.versions.values() if each.number > run.version)
     return run if revision <= run.version and all(e.revision == revision for e in later) else None

@@ -15,14 +15,14 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 
-# A parent polls its children instead of watching them. Each round of a parent wakes its children,
-# so watching would make them wake each other forever.
+# A parent polls its children instead of watching them. Reconciling a parent wakes its children. If
+# the children also woke the parent, the jobs would wake each other forever.
 _POLL_S: Final = 5.0
 _MIN_PATIENCE_S: Final = 600.0
 
 
 def find(s: State, job: Job) -> list[Job]:
-    """Return the owner's batch jobs that follow a job, directly or not, nearest first."""
+    """Return the owner's batch jobs that depend on `job`, even indirectly, nearest first."""
     children = defaultdict(list)
     for each in s.jobs.values():
         if each.type == BATCH and each.current.owner == job.current.owner:
@@ -36,7 +36,7 @@ def find(s: State, job: Job) -> list[Job]:
 
 
 def obstacle(s: State, job: Job) -> str:
-    """Return which dependent job delays a new run, as a message, and schedule another check."""
+    """Describe the dependent job that delays a new run, if any, and schedule another check."""
     busy = next((each for each in find(s, job) if _is_at_work(s, each)), None)
     if busy is None:
         return ""
@@ -47,7 +47,7 @@ def obstacle(s: State, job: Job) -> str:
 
 
 def _is_at_work(s: State, job: Job) -> bool:
-    """Return whether a job has tasks, or will have some without another run of its parents."""
+    """Return whether a job has tasks, or can launch tasks without its parents running again."""
     if any(not each.lost_s for each in job.attempts.values()):
         return True
     if job.stopped:
@@ -59,11 +59,12 @@ def _is_at_work(s: State, job: Job) -> bool:
 
 def _can_proceed(s: State, job: Job, run: Run) -> bool:
     if parents.hold(s, job, run):
-        # A run that has begun can continue after another parent's tasks, such as an hourly job's.
+        # A run that has begun may be waiting only for the running tasks of another parent, such as
+        # an hourly job. The run can continue when those tasks end.
         waited_for = (s.jobs.get(each.parent) for each in parents.problems(s, job))
         return run.has_begun and all(each and each.attempts for each in waited_for)
     patience_s = max(parents.period_s(s, job) / 2, _MIN_PATIENCE_S)
     if dependencies.hold(s, job, run):
-        # Limit the wait, because the service that holds the run may never become ready.
+        # Limit the wait, because the service that the run depends on may never become ready.
         return min(s.now.wall_s - run.start_s, s.now_s - job.freed_s) < patience_s
     return s.now_s - max(run.progress_s, s.started_s) < patience_s

@@ -1,7 +1,7 @@
-"""Withdraw instances from discovery before a drain or revocation kills them.
+"""Remove instances from service discovery before an agent drain or a preemption kills them.
 
-`Rollout` moves instances within the update policy while there is time. This module covers what the
-policy cannot: instances that have not moved by the deadline, and those that never move.
+While there is time, `Rollout` moves instances within the limits of the update policy. This module
+handles the instances that have not moved by the deadline, and the instances that cannot move.
 """
 
 from __future__ import annotations
@@ -17,22 +17,25 @@ from frameworks.jobs.core.state.room import down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.view import CellAgent
 
-# An instance is withdrawn at most this long before a deadline, however long its `drain` is. A
-# `drain` that would delay an operator is also never shortened to less than this.
+# An instance leaves service discovery at most this long before an eviction deadline, even if its
+# job's `drain` time is longer. This is also the minimum to which `_shorten_drain_times` cuts a
+# `drain` time.
 MAX_LEAD_S: Final = 60.0
-# Time to store a withdrawal, and for the master to act on a deadline.
+# The time allowed for storing a removal from service discovery, or for the master to act on a
+# deadline.
 MARGIN_S: Final = 1.0
 DRAINED: Final = "its agent is being drained"
 
 
 def needs_notice(job: Job, attempt: Attempt) -> bool:
-    """Return whether a drain should wait for the scheduler to stop an attempt."""
+    """Return whether an agent drain should wait for the scheduler to stop an attempt."""
     return job.type == SERVICE or (job.type == SYSTEM and bool(attempt.ports))
 
 
 def review(s: State, job: Job) -> None:
     """Act on the drains, maintenance and revocations that affect a service or system job."""
-    # A forced drain sends no inverse offer, so the agent's kill is the first sign of it.
+    # A forced drain sends no inverse offer. The scheduler first notices the drain when the agent
+    # starts to kill a task.
     is_killed = job.type == SERVICE and any(
         each.dying and not each.stopping for each in job.attempts.values()
     )
@@ -53,8 +56,8 @@ def review(s: State, job: Job) -> None:
     for attempt, deadline_s in drained.items():
         _leave_drained_agent(s, job, attempt, deadline_s)
     if drained:
-        # Include instances on other agents: while they stop, they count against `surge` and delay
-        # the moves.
+        # Also shorten the drain times of instances on other agents. Stopping instances count
+        # against `surge`, and would delay the moves off the drained agent.
         _shorten_drain_times(s, job, drained if job.stopped else live, drained)
     if scheduled:
         _shorten_drain_times(s, job, scheduled, scheduled)
@@ -73,7 +76,7 @@ def _agents_of(s: State, job: Job, live: list[Attempt]) -> dict[str, CellAgent] 
 
 
 def _follow_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> None:
-    """Mark an attempt as late once half of the time until its drain's deadline has passed."""
+    """Set `attempt.is_late` once half of the time until the agent's drain deadline has passed."""
     if attempt.drain is None or attempt.drain.deadline_s != deadline_s:
         attempt.drain = Drain(deadline_s, (s.now.wall_s + deadline_s) / 2)
     is_late = attempts.is_due(s, job, attempt.drain.halfway_s, MAX_LEAD_S)
@@ -99,7 +102,8 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
     if not attempt.ready or _must_withdraw(s, job, attempt, deadline_s):
         attempts.stop(s, job, attempt, DRAINED)
     elif job.type == SYSTEM:
-        # Stop system jobs last, because services on the agent may depend on one, such as a proxy.
+        # Stop system jobs last, because services on the agent may depend on a system job, such as a
+        # proxy.
         services = (each for each in s.jobs.values() if each.type == SERVICE)
         if any(a.agent_id == attempt.agent_id for each in services for a in each.attempts.values()):
             s.wake(job, s.now_s + MARGIN_S)
@@ -137,7 +141,8 @@ def _follow_revocation(s: State, job: Job, attempt: Attempt) -> None:
     elif revocation.called_off_s < math.inf:
         s.wake(job, revocation.called_off_s)
     elif attempts.is_due(s, job, revocation.deadline_s + MARGIN_S, MAX_LEAD_S):
-        # The master's kill may still be on its way, so the instance must not be listed again.
+        # The deadline has passed, but the master's kill may still be on its way. Keep the instance
+        # out of service discovery.
         attempt.revocation = None
         if attempt.is_revoked:
             attempt.kill_s = s.now_s

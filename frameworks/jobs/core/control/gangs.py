@@ -1,7 +1,8 @@
 """The runs of a gang, whose members start, fail and restart together.
 
-A gang is intact while `Run.next_index` is its size. Otherwise `next_index` is 0, and every member
-is stopped. One record thus commits or aborts a launch, although the members take several writes.
+A gang is intact while `Run.next_index` equals its number of members. Otherwise `next_index` is 0,
+and every member is stopped. Storing the members takes several registry writes, but this single
+field commits or aborts the launch atomically.
 
 `Run.verdict` records whether the gang succeeds, fails or restarts once the members have ended.
 `mesos_py.scheduler.gang_verdict` has the rule that sets the verdict.
@@ -27,18 +28,18 @@ UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
 
 
 def run_of(job: Job, attempt: Attempt) -> Run | None:
-    """Return the run of an attempt, if it is an active gang."""
+    """Return an attempt's run if the run is active and is a gang, or else None."""
     run = job.runs.get(attempt.run)
     return run if run and run.end_s is None and job.versions[run.version].spec.task.gang else None
 
 
 def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> None:
-    """Update the verdict after a member has ended or was lost."""
+    """Update the gang's outcome in `run.verdict` after a member has ended or was lost."""
     spec = job.versions[run.version].spec
     assert spec.task.gang is not None
     is_intact = bool(run.next_index)
     if not is_intact and not run.verdict:
-        # The launch was aborted, so the members' ends say nothing about the gang.
+        # The launch was aborted, so a member's exit is neither a success nor a failure of the gang.
         return
     completes = False
     if is_intact and status.state == TASK_FINISHED:
@@ -67,14 +68,14 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
 
 
 def restart(s: State, job: Job, run: Run, message: str) -> None:
-    """Discard the gang's current attempt without using a retry."""
+    """Restart the gang without counting the restart against the job's `retries`."""
     if run.verdict != Verdict.RESTART:
         run.verdict, run.message, run.not_before_s = Verdict.RESTART.value, message, 0.0
         abort(s, job, run)
 
 
 def abort(s: State, job: Job, run: Run) -> None:
-    """Have the next round stop all members."""
+    """Mark a gang as aborted, so that the next scheduling round stops all its members."""
     run.next_index = 0
     s.save(job, run)
     s.wake(job)
@@ -94,7 +95,7 @@ def check_lost(s: State, job: Job) -> None:
 
 
 def settle(s: State, job: Job, run: Run) -> str:
-    """Stop the members of an aborted gang. Return the run's result once it has one."""
+    """Stop the members of an aborted gang. Return the run's result, or "" if there is none yet."""
     if run.next_index:
         return ""
     members = [each for each in job.attempts.values() if each.run == run.number]

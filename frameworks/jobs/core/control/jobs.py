@@ -43,7 +43,8 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) 
     if not job.deleting and _has_expired(s, job):
         expire(s, job)
     s.pin_uploads(job)
-    # Delete the job only after its submission's result is stored, which needs the job's run.
+    # Delete the job only after its submission's result is stored, because that result is computed
+    # from the job's run.
     is_recorded = job.submission is None or job.submission.end_s is not None
     if job.deleting and not job.attempts and is_recorded:
         _delete(s, job)

@@ -1,11 +1,13 @@
-"""Decide whether the results of a job's parents belong to the same night.
+"""Decide whether the results of a job's parents belong to the same schedule period.
 
-A night is one period of a schedule, of any length. Each result has a time, which a dependent job
-inherits from its parents, so every time comes from a *source*: an ancestor without `after`.
+Suppose that a job depends on A, which runs at 01:00, and on B, which runs at 03:00. A failed
+yesterday. At 01:00 today, both parents have a result that the child has not used, but B's result is
+22 hours older than A's. B's next result will be only 2 hours from A's, so B is *behind*, and the
+child waits for B.
 
-Suppose that A runs at 01:00 and B at 03:00, and that A failed yesterday. At 01:00 today both have
-a result that their child has not used, but B's is 22 hours older than A's. B's next result will be
-only 2 hours from A's, so B is *behind*, and the child waits for it.
+A *night* is one period of a schedule, of any length. Each result has a scheduled time, which a
+dependent job inherits from its parents. Every such time comes from a *source*, which is an ancestor
+job without dependencies in `after`.
 """
 
 from __future__ import annotations
@@ -35,9 +37,10 @@ class Result(NamedTuple):
 
     @property
     def time_s(self) -> float:
-        """The time that the result stands for."""
+        """The run's scheduled time, which identifies the period that the result belongs to."""
         if self.run.scheduled_s is None and self.job.current.parents:
-            # Release 0.3.0 gave a dependent run no time, so find the runs that led to it.
+            # Release 0.3.0 stored no scheduled time for the runs of dependent jobs. Use the time of
+            # the latest source run that started before this run.
             runs = (run for each in self.sources for run in each.runs.values() if not run.times)
             before = (run for run in runs if run.start_s <= self.run.start_s)
             return _time_of(max(before, key=lambda run: run.start_s, default=self.run))
@@ -45,16 +48,19 @@ class Result(NamedTuple):
 
     @property
     def period_s(self) -> float:
-        """The usual time between the parent's runs, or 0 if no schedule leads to them."""
+        """The usual time between the parent's runs, or 0 if no source job has a schedule."""
         return max(map(period_s, self.sources), default=0.0)
 
     def next_s(self, after_s: float) -> float:
-        """Return the time of the parent's night after the one that includes `after_s`."""
+        """Return the time by which every scheduled source job is due again after `after_s`."""
         found = (_next_s(each, after_s) for each in self.sources if each.spec.schedule)
         return max(found, default=math.inf)
 
     def nominal_s(self) -> float:
-        """Return the last scheduled time at or before `time_s`. The two differ for a manual run."""
+        """Return the last scheduled time at or before `time_s`.
+
+        The result differs from `time_s` for a run that was started manually.
+        """
         found = (last_time_s(each, self.time_s) for each in self.sources)
         return max((each for each in found if each is not None), default=self.time_s)
 
@@ -64,12 +70,12 @@ def _time_of(run: Run) -> float:
 
 
 def time_text(time_s: float) -> str:
-    """Format a time as MESOS_PY_SCHEDULED_TIME has it."""
+    """Format a Unix time in the ISO 8601 format of MESOS_PY_SCHEDULED_TIME."""
     return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def period_s(job: Job) -> float:
-    """Return the shortest usual gap between the times of a job's own schedule, or 0 without one."""
+    """Return the shortest usual gap between a job's scheduled times, or 0 without a schedule."""
     return 0.0 if job.spec.schedule is None else _period_s(job.spec.schedule.times)
 
 
@@ -77,7 +83,7 @@ def period_s(job: Job) -> float:
 def _period_s(times: Cron | Interval) -> float:
     if isinstance(times, Interval):
         return times.every_s
-    # A fixed start keeps the result from changing with the date.
+    # Sample from a fixed start time, so that the period does not depend on today's date.
     sample = [1e9]
     while len(sample) <= _SAMPLED_TIMES and (next_s := times.next_s(sample[-1], 0)) is not None:
         sample.append(next_s)
@@ -106,7 +112,7 @@ def last_time_s(job: Job, until_s: float) -> float | None:
 
 
 def slowest(sources: Sequence[Job]) -> frozenset[Job]:
-    """Return the sources with the longest period, or all if none has a schedule."""
+    """Return the jobs with the longest schedule period, or all jobs if none has a schedule."""
     longest_s = max(map(period_s, sources), default=0.0)
     return frozenset(each for each in sources if period_s(each) >= _SAME_PERIOD * longest_s)
 
@@ -122,7 +128,7 @@ def leading(results: Sequence[Result]) -> list[Result]:
 
 
 def find_stale(results: Sequence[Result]) -> tuple[Result, Result] | None:
-    """Return a result that is behind, and one of a later night, if there is such a pair."""
+    """Find two parent results from different schedule periods. Return (older, newer) or None."""
     leaders = leading(results)
     for position, old in enumerate(leaders):
         for new in leaders[position + 1 :]:
@@ -130,8 +136,8 @@ def find_stale(results: Sequence[Result]) -> tuple[Result, Result] | None:
                 return old, new
     newest = leaders[-1]
     paced = [each for each in leaders if not _overruns(each)]
-    # Manual runs start off schedule, so a result is behind only if both its actual time and its
-    # nominal time are behind.
+    # Manual runs start off schedule. Treat a result as stale only if it is behind both by actual
+    # times and by times rounded down to the schedule (`nominal_s`).
     if _first_behind([(each.time_s, each) for each in paced]) and (
         behind := _first_behind([(each.nominal_s(), each) for each in paced])
     ):
@@ -161,13 +167,13 @@ def _first_behind(timed: list[tuple[float, Result]]) -> Result | None:
 
 
 def _overruns(result: Result) -> bool:
-    """Return whether a source keeps skipping scheduled times because its runs take too long."""
+    """Return whether a source job keeps skipping scheduled times because of long runs."""
     recent = (list(each.runs.values())[-4:] for each in result.sources)
     return any(sum(run.state == "skipped" for run in runs) > 1 for runs in recent)
 
 
 def is_realigned(pairs: Sequence[tuple[Result, Result]]) -> bool:
-    """Return whether the latest results belong together better than those that a child has used.
+    """Return whether the parents' latest results are closer in time than the ones a child used.
 
     Each pair has the used and the latest result of a parent without a schedule. Suppose that a
     script starts A and then B every night, and that A fails on Monday. A's success on Tuesday looks

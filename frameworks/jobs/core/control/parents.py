@@ -1,8 +1,9 @@
-"""The conditions that the batch jobs in `after` set for a batch job.
+"""Decide when a batch job may run, given its *parents*: the batch jobs in its `after` field.
 
-A task may start only while its job's inputs are good: no parent is running, the latest run of each
-has succeeded, and those runs belong to the same night. A new run also needs new inputs: every
-parent has succeeded since the job last used its parents' results.
+A task may start only while the job's inputs are usable. No parent may be running, each parent's
+latest run must have succeeded, and those runs must belong to the same schedule period (see
+`nights`). A new run also needs new inputs: every parent must have succeeded since the job last used
+its parents' results.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Problem(NamedTuple):
 
     @property
     def fact(self) -> str:
-        """The problem without the advice."""
+        """The description of the problem, without the advice."""
         return f"after: job {self.parent!r} {self.what}"
 
     def __str__(self) -> str:
@@ -52,7 +53,7 @@ def obstacles(s: State, job: Job) -> list[Problem]:
 
 
 def _catches_up(s: State, job: Job) -> bool:
-    """Return whether the job must run again because it combined results of different nights.
+    """Return whether the job must run again because it mixed results of different periods.
 
     This applies only to parents without schedules. `nights.is_realigned` has an example.
     """
@@ -67,18 +68,18 @@ def _catches_up(s: State, job: Job) -> bool:
 
 
 def has_new_results(s: State, job: Job) -> bool:
-    """Return whether every parent has succeeded since the job last used its result."""
+    """Return whether every parent has succeeded since the job last used that parent's result."""
     return all(_unused(job, each) for each in _parents(s, job))
 
 
 def hold(s: State, job: Job, run: Run) -> str:
-    """Return why a run may launch no task now, and wake the job when a parent changes."""
+    """Return why a run cannot launch tasks now, and wake the job when a parent changes."""
     is_strict = run.cause == "after" or run.needs_parents
     return next((str(each) for each in problems(s, job) if is_strict or each.is_busy), "")
 
 
 def problems(s: State, job: Job) -> list[Problem]:
-    """Return why the job's inputs are not good, and wake the job when a parent changes."""
+    """Return why the parents' results are unusable, and wake the job when a parent changes."""
     found = []
     for name in job.current.parents:
         watch(s, job, name)
@@ -122,7 +123,8 @@ def _is_deferred(job: Job, parent: Job, run: Run) -> bool:
     """Return whether a parent's run has not begun, and has to wait for `job` to finish."""
     if run.has_begun or not _waits_for(parent, job, is_backfill=run.backfill):
         return False
-    # A run that has given way to a later one counts as failed, but the failure is out of date.
+    # A stuck run that was ended to let a later run start is recorded as failed. Ignore that failure
+    # once a later run exists.
     return run.state != "failed" or run is not parent.last_run
 
 
@@ -154,7 +156,8 @@ def _staleness(old: Result, new: Result) -> Problem:
         f"has its result for {time_text(old.time_s)}, "
         f"but job {new.job.name!r} for {time_text(new.time_s)}"
     )
-    # If the run for the earlier night was started later and by hand, the user is repeating it.
+    # If the run with the earlier scheduled time was started later and manually, the user is
+    # repeating an old period. Suggest repeating that period for the other parent too.
     is_repeat = old.run.start_s > new.run.start_s and old.run.cause == "start"
     other, time_s = (new, old.time_s) if is_repeat else (old, new.time_s)
     command = f"mesos-py job start {other.job.name} --scheduled-time {time_text(time_s)}"
@@ -167,7 +170,7 @@ def _parents(s: State, job: Job) -> Iterator[Job]:
 
 
 def _unused(job: Job, parent: Job) -> int:
-    """Count the parent's successes since the job last used its result."""
+    """Count the parent's successful runs since `job` last used the parent's result."""
     return parent.totals.get("succeeded", 0) - job.seen.get(parent.id, 0)
 
 
@@ -178,7 +181,10 @@ def results(s: State, job: Job) -> list[Result]:
 
 
 def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
-    """Return the least frequent root ancestors of `start` that the owner of `job` may view."""
+    """Return the root ancestors of the job `start` that run least often.
+
+    Only jobs that the owner of `job` may view are considered.
+    """
     roots, queue, known = [], [start], {start}
     while queue:
         child = queue.pop()
@@ -196,19 +202,20 @@ def period_s(s: State, job: Job) -> float:
 
 
 def time_s(s: State, job: Job) -> float | None:
-    """Return the time that a run inherits from the job's parents, if any has a run."""
+    """Return the scheduled time that a run inherits from the job's parents, or None."""
     return nights.leading(found)[-1].time_s if (found := results(s, job)) else None
 
 
 def unused_nights(s: State, job: Job) -> list[float]:
-    """Return the times of a parent's earlier results for whose nights the job has no record."""
+    """Return the scheduled times of earlier periods in which a parent ran but this job did not."""
     best: list[float] = []
     for result in nights.leading(results(s, job)):
         parent, count = result.job, _unused(job, result.job)
         if count < 2 or parent.id not in job.seen:
             continue
         good = [run for run in parent.runs.values() if run.state == "succeeded"][-count:]
-        # Keep one result per night. All results of a night have the same next scheduled time.
+        # Keep one result per schedule period. All results of a period have the same next scheduled
+        # time.
         times = {result.next_s(t): t for run in good if (t := run.scheduled_s) is not None}
         for each in (result.time_s, *(run.scheduled_s for run in job.runs.values())):
             if each is not None:
@@ -218,6 +225,6 @@ def unused_nights(s: State, job: Job) -> list[float]:
 
 
 def mark_used(s: State, job: Job) -> None:
-    """Record that a run has taken the parents' present results."""
+    """Mark the parents' current results as used, so that they trigger no further run."""
     job.seen = {each.id: each.totals.get("succeeded", 0) for each in _parents(s, job)}
     s.save(job)

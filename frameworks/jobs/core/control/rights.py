@@ -42,9 +42,10 @@ def _require_volumes(caller: Caller, role: str) -> None:
 
 
 def may_launch(s: State, job: Job, version: Version) -> bool:
-    """Return whether the owner still may launch a version. If not, look at the job again later.
+    """Return whether the owner is still authorized to launch a version. If not, recheck later.
 
-    The master would reject the claims as invalid, which fails every index of a batch job.
+    Without this check, the master would reject the launches as invalid, which would fail every
+    index of a batch job.
     """
     if version.checked_by is not s.policy.authorizer:
         version.checked_by, version.denial = s.policy.authorizer, ""

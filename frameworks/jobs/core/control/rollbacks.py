@@ -1,8 +1,8 @@
-"""Choose the version and the count to which a rollback returns.
+"""Choose the version and the instance count to which a rollback returns.
 
-A *release* is what a user deploys. `job scale` and `job restart` add versions to a release, and a
-rollback leaves the whole release. All decisions derive from the stored versions, so they survive
-a restart of the master.
+A *release* is a job definition that a user deploys, plus the versions that `job scale` and `job
+restart` derive from it. A rollback undoes the whole release. All decisions derive from the stored
+versions, so they survive a restart of the master.
 """
 
 from __future__ import annotations
@@ -40,12 +40,15 @@ def _outside_spec(version: Version) -> object:
 
 
 def has_worked(job: Job, version: Version) -> bool:
-    """Return whether a version belongs to a release that is stable."""
+    """Return whether this version, or a scaled or restarted copy of it, became stable."""
     return any(each.stable and same_release(each, version) for each in job.versions.values())
 
 
 def previous(job: Job) -> Version | None:
-    """Return the newest stable version of another release than the current one."""
+    """Return the newest stable version whose definition differs from the current version's.
+
+    Differences from scaling and restarts do not count.
+    """
     stable = (each for each in reversed(job.versions.values()) if each.stable)
     return next((each for each in stable if not same_release(each, job.current)), None)
 
@@ -57,7 +60,7 @@ def stays_in_release(job: Job, version: Version) -> bool:
 
 
 def is_rolled_back(job: Job) -> bool:
-    """Return whether a rollback has led to the current release, and that release had worked."""
+    """Return whether the job's current definition comes from a rollback to a stable definition."""
     for each in reversed(job.versions.values()):
         if not same_release(each, job.current):
             break
@@ -67,10 +70,10 @@ def is_rolled_back(job: Job) -> bool:
 
 
 def _count_source(job: Job, target: Version) -> Version:
-    """Return the version whose count a rollback to `target` keeps.
+    """Return the version that supplies the instance count for a rollback to `target`.
 
-    That is the count that the target's release had last, unless the job has been scaled since.
-    The count in the file of a later release is undone with that release.
+    The rollback restores the last count that the target's definition ran with, unless the job was
+    scaled afterwards. A count that came with a later definition is undone with that definition.
     """
     own = source = target
     since = (each for each in job.versions.values() if each.number >= target.number)
@@ -81,7 +84,7 @@ def _count_source(job: Job, target: Version) -> Version:
             source = each
         elif each.stable and each.cause == "apply":
             if not same_release(before, each):
-                # A file that was deployed has replaced any earlier scaling.
+                # A successfully deployed job file overrides any earlier `job scale`.
                 source = own
             elif before.spec.instances != each.spec.instances:
                 source = each
@@ -94,7 +97,7 @@ def count_after(job: Job, target: Version) -> int:
 
 
 def restored(job: Job, target: Version) -> Version:
-    """Copy an earlier version for a rollback, with the count that it should have now."""
+    """Copy an earlier version for a rollback, with the instance count from `count_after`."""
     count = count_after(job, target)
     if job.type == SERVICE and count != target.spec.instances:
         document = {**target.document, "instances": count}
@@ -106,7 +109,7 @@ def restored(job: Job, target: Version) -> Version:
 
 
 def reject_current(s: State, job: Job, target: Version) -> None:
-    """Mark the current release as unstable, so that later rollbacks do not return to it."""
+    """Mark the current definition's versions as unstable, so that later rollbacks skip them."""
     if same_release(job.current, target) or not has_worked(job, target):
         return
     for each in job.versions.values():
@@ -118,8 +121,8 @@ def reject_current(s: State, job: Job, target: Version) -> None:
 def needed(job: Job) -> set[Version | None]:
     """Return the versions on which the next rollback depends."""
     if is_rolled_back(job):
-        # Repeating the rollback changes nothing, so no older release is needed. Older releases are
-        # pruned before the version that records the rollback.
+        # The job is already rolled back, so another rollback changes nothing and needs no older
+        # version. Older definitions are pruned before the version that records the rollback.
         return {job.stable}
     target = previous(job)
     return {job.stable, target, target and _count_source(job, target)}

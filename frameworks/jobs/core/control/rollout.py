@@ -1,8 +1,9 @@
 """Start and stop a service's instances to reach a version, within the update policy's limits.
 
 An instance is *late* if it is still on a drained agent halfway to the deadline. Waiting longer
-would risk an outage, so its successor starts regardless of `surge`, and with the version that is
-known to work. A `surge` of 0 still holds, because it can mean that an index must not run twice.
+would risk an outage, so its replacement starts regardless of `surge`, and with the version that is
+known to work. A `surge` of 0 is still respected, because it can mean that two copies of an index
+must never run at once.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.resources.usable import usable
 
 NO_AGENT: Final = "no agent that matches the new version is large enough for it"
-# Returns whether an instance could be placed now, if the given attempt had ended.
+# A function that returns whether an instance could be placed now if the given attempt had ended.
 HasRoom: TypeAlias = Callable[[State, Job, Version, Slot, Attempt], bool]
 
 
 class Rollout:
-    """One round of a service's rollout.
+    """The decisions about which instances of a service to start and stop in one scheduling round.
 
     `indices` maps each wanted index to its agent ID for a system job, and to "" for a service.
     """
@@ -95,7 +96,8 @@ class Rollout:
             for each in (*old, *moving):
                 self._wait(each.index, reason)
             return
-        # A drain or revocation has a deadline, so its moves go before an update.
+        # Move instances that face a drain or preemption before updating others, because those moves
+        # have a deadline.
         urgent = [each for each in moving if self._down_s(each) == -math.inf]
         self._move(version, urgent, limit)
         self._update(version, old, limit)
@@ -104,7 +106,10 @@ class Rollout:
     def _move_without_update(
         self, stable: Version, groups: list[list[Attempt]], limit: int
     ) -> list[list[Attempt]]:
-        """Give late instances a successor of the stable version. Return the other groups."""
+        """Replace instances that are late to leave a drained agent, using the stable version.
+
+        Each group holds the attempts of one index. Returns the groups that were not handled.
+        """
         others = []
         for group in groups:
             ready = [each for each in group if each.ready]
@@ -136,7 +141,8 @@ class Rollout:
 
         def merit(each: Attempt) -> tuple[bool, bool, float, float, bool, bool, float]:
             fit = not each.lost_s, each.revision == version.revision
-            # If endpoints keep changing, an outdated successor is still better than none.
+            # Among attempts with outdated templates, prefer the newest. If endpoints keep changing,
+            # every replacement becomes outdated, and none would otherwise be kept.
             rendered_s = each.start_s if each.outdated else math.inf
             return *fit, self._down_s(each), rendered_s, each.counts, each.ready, -each.start_s
 
@@ -150,7 +156,7 @@ class Rollout:
         return best if serving is best else None
 
     def _available(self, version: Version) -> int:
-        """Count the indices that serve. A new instance counts once it is stable."""
+        """Count the indices with a ready instance. An instance of `version` must also be stable."""
         ready = (each for each in self._live if each.ready and each.confirmed)
         return len({a.index for a in ready if a.proven or a.revision != version.revision})
 
@@ -178,7 +184,8 @@ class Rollout:
 
     def _move(self, version: Version, moving: list[Attempt], limit: int) -> None:
         available = self._available(version) if moving else 0
-        # The last instance that serves waits for its successor if the policy allows both to run.
+        # Keep the last available instance until its replacement runs, if `surge` allows both to run
+        # at once.
         may_stop = available > max(self._min_available, min(1, limit))
         for each in sorted(moving, key=lambda each: (each.ready, self._down_s(each))):
             slot = Slot(each.index, up_until_s=self._down_s(each), leaves=each.agent_id)
@@ -197,7 +204,7 @@ class Rollout:
     def _gains_from_stop(
         self, version: Version, slot: Slot, attempt: Attempt, available: int
     ) -> bool:
-        """Return whether to stop an instance that has to move, before its successor starts."""
+        """Return whether an instance that must move should stop before its replacement starts."""
         # On a drained agent, stop without waiting for capacity elsewhere if other instances still
         # serve, or if this instance cannot move anyway.
         if self._is_drained(attempt) and (available > 1 or not is_movable(self._job)):
@@ -215,7 +222,8 @@ class Rollout:
         retry = job.retries.get((0, version.revision, index))
         if retry is not None and self._s.now_s < retry.due_s:
             self._s.wake(job, retry.due_s)
-            # Have the cell state ready when the backoff ends.
+            # Start watching the agents' resources now, so that they are known when the backoff
+            # ends.
             self._s.watch(version, job)
         elif job.wants and job.wants[-1].version is version:
             job.wants[-1].slots.append(slot)
@@ -263,10 +271,11 @@ class Rollout:
 def _is_settled(job: Job, attempt: Attempt) -> bool:
     if attempt.lost_s:
         return attempt.confirmed and job.spec.replace_after_s < math.inf
-    # Stopping an attempt that its agent is already killing would hide its failure.
+    # If the agent is already killing the task, leave the task alone. Stopping it here would hide
+    # the failure.
     return attempt.confirmed and not attempt.dying
 
 
 def is_movable(job: Job) -> bool:
-    """Return whether the job's instances leave an agent before its maintenance."""
+    """Return whether the job's instances can move to other agents ahead of maintenance."""
     return job.type == SERVICE and job.spec.task.volume is None

@@ -25,7 +25,7 @@ MAX_ACTIVE_RUNS: Final = 10
 # No new index starts while this many indices wait for a retry. This limits the retry records.
 MAX_RETRYING: Final = 1000
 MAX_FAILED_RANGES: Final = 1000
-# The time after a task's timeout and grace period by which its agent has surely killed it.
+# An agent is assumed to have killed a task this long after the task's timeout and grace period.
 _AGENT_KILL_S: Final = 60.0
 
 
@@ -33,7 +33,7 @@ def add(s: State, job: Job, state: str, cause: str) -> Run:
     """Add a run to the history, and drop the oldest ended one if necessary."""
     run = Run(max(job.runs, default=0) + 1, job.current.number, state, cause, s.now.wall_s)
     if len(job.runs) >= MAX_RUNS:
-        # The job's children need its last result.
+        # Keep the latest run, because dependent jobs need its result.
         kept = job.last_run
         ended = (r for r in job.runs.values() if r.end_s is not None and r.submission is None)
         oldest = next(each for each in ended if each is not kept)
@@ -67,7 +67,7 @@ def start(s: State, job: Job, cause: str, time_s: float | None = None) -> Run:
 
 
 def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
-    """End a run. The next round stops its remaining attempts."""
+    """End a run. The next scheduling round stops the run's remaining attempts."""
     run.state, run.end_s, run.message = state, s.now.wall_s, message or run.message
     if state != "succeeded" and run.succeeded and not job.versions[run.version].spec.task.gang:
         # Mark unfinished indices as cancelled, so that a rerun does not take them for successes.
@@ -83,7 +83,7 @@ def end(s: State, job: Job, run: Run, state: str, message: str = "") -> None:
 
 
 def under_way(job: Job, run: Run) -> int:
-    """Return the index set of a run's attempts and retries."""
+    """Return a bit set of the run's indices that have a task or are waiting for a retry."""
     live = [each.index for each in job.attempts.values() if each.run == run.number]
     return index_sets.of(live + [r.index for r in job.retries.values() if r.run == run.number])
 
@@ -110,7 +110,7 @@ def _failure_limit(job: Job, run: Run) -> str:
 
 
 def reconcile(s: State, job: Job) -> None:
-    """Stop the remaining tasks of ended runs, and fill `job.wants` and `job.waits` for the rest."""
+    """Stop the tasks of ended runs, and fill `job.wants` and `job.waits` for the active runs."""
     active = {run.number: run for run in job.active_runs}
     leftovers = [each for each in job.attempts.values() if each.run not in active]
     for attempt in leftovers:
@@ -160,20 +160,20 @@ def withhold(job: Job, run: Run, reason: str, cause: str = "dependency") -> None
 
 
 def _log_overlap(s: State, job: Job, run: Run) -> None:
-    """Record that a parent may rewrite the input of a run that has begun."""
+    """Log a warning if a parent job is busy, because it may overwrite this run's input."""
     if busy := next((each for each in parents.problems(s, job) if each.is_busy), None):
         risk = f"run {run.number} overlaps a run of job {busy.parent!r}, so its input may change"
         s.log(job, f"{risk}; wait_for_dependents in that job prevents this")
 
 
 def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
-    """Return when the `timeout` of an attempt that has just started ends."""
+    """Return the Unix time at which an attempt that starts now times out, or None."""
     timeout_s = job.versions.get(attempt.version, job.current).spec.timeout_s
     return None if timeout_s is None else s.now.wall_s + timeout_s
 
 
 def _kill_overdue(s: State, job: Job) -> None:
-    """Kill the attempts at their `timeout`, because older agents do not do so themselves."""
+    """Kill attempts that exceed their `timeout`, which older agents do not enforce."""
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue
@@ -209,7 +209,10 @@ def _plan(s: State, job: Job, run: Run, live: int) -> None:
 
 
 def on_image_digest(s: State, job: Job, attempt: Attempt, digest: str) -> None:
-    """Pin a run to the first digest that is reported, and restart a gang whose members differ."""
+    """Pin a run to the first image digest that one of its tasks reports.
+
+    A gang is restarted if its members report different digests.
+    """
     run = job.runs.get(attempt.run)
     if run is None or run.end_s is not None:
         return

@@ -1,13 +1,13 @@
 """Scale a service down without stopping instances that it needs to stay ready.
 
-Suppose that a service goes from 2 instances to 1 while index 0 keeps crashing. A Marathon app has
-no use for indices, so its two instances swap indices, and the one that serves remains. In any other
-job, an instance may derive its identity from its index. Index 1 therefore keeps running as a
-stand-in until index 0 is ready.
+Suppose that a service goes from 2 instances to 1 while index 0 keeps crashing. A Marathon app does
+not depend on its indices, so the two instances swap indices, and the healthy instance remains. In
+any other job, an instance may derive its identity from its index. Index 1 therefore keeps running
+as a stand-in until index 0 is ready.
 
 Suppose instead that one file lowers the count from 6 to 2 and also changes the command. If that
 command is broken, the rollback needs all 6 instances again. Indices 2 to 5 therefore keep running
-as *reserves* until the new version is stable, or until it needs their resources.
+as *reserves* until the new version is stable, or until the new version needs their resources.
 """
 
 from __future__ import annotations
@@ -23,11 +23,12 @@ from frameworks.jobs.core.state.records import Attempt, Job, Version, Want
 from frameworks.jobs.core.state.room import drain_deadline_s
 from frameworks.jobs.core.state.state import State
 
-# Returns which of the given attempts to stop first to free resources for a waiting instance.
+# A function that returns which of the given attempts to stop first to free resources for a waiting
+# instance.
 FindBlocker: TypeAlias = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
 
-# How long a new instance waits before a reserve is stopped for it. Freed resources take a moment to
-# appear in the cell state.
+# How long a new instance waits for resources before an old instance that is kept for a rollback is
+# stopped. Freed resources take a moment to appear in the cell state.
 _ROOM_WAIT_S: Final = 3.0
 
 
@@ -37,7 +38,7 @@ def has_fixed_indices(spec: JobSpec) -> bool:
 
 
 def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:
-    """Stop the instances beyond the job's count, or less healthy ones in their place."""
+    """Scale a service down to its instance count, keeping the healthiest instances if possible."""
     count = job.spec.instances
     if all(each.index < count or each.stopping for each in job.attempts.values()):
         return
@@ -45,7 +46,8 @@ def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:
     if reserves := _reserves(job):
         kept = {each.index for each in _staying(s, job, reserves, find_blocker)}
     if kept or has_fixed_indices(job.spec):
-        # Reserves serve too, so other instances stand in only if the reserves are too few.
+        # The instances kept for a rollback also serve traffic. Keep further surplus instances only
+        # if more ready instances are needed.
         needed = stand_ins(job, job.spec)
         kept.update([i for i in needed if i not in kept][: max(0, len(needed) - len(kept))])
     else:
@@ -58,7 +60,7 @@ def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:
 
 
 def _reserves(job: Job) -> list[Attempt]:
-    """Return the instances beyond the count that a rollback of the running update would keep."""
+    """Return the surplus old instances that a rollback of the current update would need again."""
     update, stable = job.update, job.stable
     if stable is None or update is None or not (update.active or update.state == "failed"):
         return []
@@ -70,7 +72,8 @@ def _stable_surplus(job: Job, new: Version, limit: int) -> list[Attempt]:
 
     Only indices below `limit` are included, and the highest index comes first.
     """
-    # A version with zero instances never becomes stable, so keep no reserves for it.
+    # A version with zero instances never becomes stable, so old instances that wait for it would
+    # never stop.
     if (stable := job.stable) is None or stable.revision == new.revision or not new.spec.instances:
         return []
     ready = (a for a in job.attempts.values() if a.ready and a.revision == stable.revision)
@@ -81,7 +84,10 @@ def _stable_surplus(job: Job, new: Version, limit: int) -> list[Attempt]:
 def _staying(
     s: State, job: Job, reserves: list[Attempt], find_blocker: FindBlocker
 ) -> list[Attempt]:
-    """Return the reserves that need not yield to a drain, a revocation or a waiting instance."""
+    """Return which of `reserves`, the old instances kept for a rollback, may keep running.
+
+    An instance must stop if it is drained or preempted, or if a new instance needs its resources.
+    """
     if job.vacating:
         room = s.watch(job.version_of(reserves[0]), job, always=True)
         agents = {} if room is None else room.view.agents
@@ -90,12 +96,13 @@ def _staying(
             for each in reserves
             if each.revocation is None and drain_deadline_s(agents.get(each.agent_id)) == math.inf
         ]
-    # `job.wants` still holds what the previous round could not place.
+    # `job.wants` still holds the instances that the previous scheduling round could not place.
     if not (reserves and job.wants) or job.wants[0].version.denial:
         return reserves
     if any(each.stopping and not each.lost_s for each in job.attempts.values()):
         return reserves
-    # Wait before stopping a reserve, because a task that just ended may have freed enough.
+    # Wait before stopping an old instance, because a task that just ended may have freed enough
+    # resources.
     if s.now_s < (due_s := max(job.starved_s, job.freed_s) + _ROOM_WAIT_S):
         s.wake(job, due_s)
         return reserves
@@ -104,11 +111,11 @@ def _staying(
 
 
 def stand_ins(job: Job, spec: JobSpec) -> list[int]:
-    """Return the indices beyond a definition's count that must keep serving for now."""
+    """Return the indices beyond `spec.instances` that must run until lower indices are ready."""
     count, live = spec.instances, job.attempts.values()
     placed = {each.index for each in live} | {each.index for each in job.retries.values()}
-    # A stand-in may hold the only resources on which a missing index could run, so keep up to
-    # `unavailable` fewer instances ready.
+    # A surplus instance may hold the only resources on which a missing index could run. Allow up to
+    # `unavailable` fewer ready instances, so that those resources are freed.
     missing = sum(index not in placed for index in range(count))
     needed = max(min(1, count), count - min(missing, spec.update.unavailable))
     ready = {each.index for each in live if each.ready}
@@ -123,7 +130,7 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
 def describe_kept(job: Job, new: Version) -> str:
     """Return a warning if a version with a lower count leaves higher indices running, or ""."""
     spec = new.spec
-    # A lower count for the version that is already being deployed is scaling, and applies now.
+    # If the revision is unchanged, a lower instance count is plain scaling and applies at once.
     is_release = new.revision != job.current.revision
     if is_release and (count := len(_stable_surplus(job, new, job.spec.instances))):
         which = "1 surplus instance keeps" if count == 1 else f"{count} surplus instances keep"
@@ -135,7 +142,10 @@ def describe_kept(job: Job, new: Version) -> str:
 
 
 def _by_health(job: Job, count: int) -> list[int]:
-    """Sort the wanted and the running indices: stable ones first, then ready ones, then lowest."""
+    """Sort the desired and running indices by health: stable first, then ready.
+
+    Among equally healthy indices, the lowest comes first.
+    """
     health = dict.fromkeys(range(count), 0)
     for each in job.attempts.values():
         if not (each.stopping or each.dying or each.lost_s):

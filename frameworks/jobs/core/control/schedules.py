@@ -1,8 +1,8 @@
-"""The position of a job in its schedule, and how that follows a clock that is set back.
+"""Track a job's position in its schedule, even if the clock is set back.
 
-`Job.scheduled_until_s` is the cursor: the times up to it have been handled. If it lies in the
-future, the clock has been set back, and the cursor returns to the present. The runs in the job's
-history then keep their times from running twice.
+`Job.scheduled_until_s` is a cursor: all scheduled times up to the cursor have been handled. A
+cursor in the future means that the clock was set back, so the cursor is moved to the present. The
+job's run history then prevents a scheduled time from running twice.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
 from mesos_py.config.types import duration_text
 
-# If the clock is set back by less than this, the cursor stays and the clock catches up.
+# If the clock is set back by less than this, the schedule waits for the clock to catch up.
 _WAIT_OUT_S: Final = 60.0
-# As in cron, a larger change means that the earlier clock was simply wrong.
+# As in cron, setting the clock back by more than this means that the earlier time was wrong.
 _CORRECTION_S: Final = 3 * 3600.0
 
 
 def next_time_s(job: Job) -> float | None:
-    """Return the next nominal time of a job whose schedule is in force."""
+    """Return a job's next scheduled time, or None if the job has no active schedule."""
     if job.spec.schedule is None or job.stopped or job.spec.paused:
         return None
     times = job.spec.schedule.times
@@ -34,7 +34,7 @@ def next_time_s(job: Job) -> float | None:
 
 
 def _times_that_ran(job: Job, *, premature: bool) -> set[float]:
-    """Return the scheduled times after the cursor that already have a run.
+    """Return the scheduled times after `job.scheduled_until_s` that already have a run.
 
     Runs that started while the clock was wrongly ahead count only if `premature` is true.
     """
@@ -47,12 +47,16 @@ def _times_that_ran(job: Job, *, premature: bool) -> set[float]:
 
 
 def follow_clock(s: State, job: Job, schedule: Schedule) -> None:
-    """Move the cursor back with the clock, or forward over the times that have already run."""
+    """Adjust `job.scheduled_until_s` after a change of the wall clock.
+
+    The value moves back with the clock, and forward past scheduled times that have already run.
+    """
     now_s = s.now.wall_s
     if job.scheduled_until_s > now_s + _WAIT_OUT_S:
         _rewind(s, job, schedule)
-    # A time that ran prematurely runs again only if the clock reaches it normally. If the clock
-    # jumps forward to that time, then setting it back was the mistake, and the run was on time.
+    # A scheduled time may have run early while the clock was ahead. Run it again only if the clock
+    # reaches that time normally. If the clock jumps forward instead, setting the clock back was the
+    # mistake, and the first run was on time.
     ticked = job.awaited_s is not None
     if passed := [each for each in _times_that_ran(job, premature=not ticked) if each <= now_s]:
         job.scheduled_until_s = max(passed)
@@ -72,13 +76,13 @@ def _rewind(s: State, job: Job, schedule: Schedule) -> None:
         and times.start_s is None
         and job.schedule_set_s > now_s + min(times.every_s, _CORRECTION_S)
     ):
-        # The interval starts at the time of the apply, which is now in the future. Shift it by
-        # whole periods, to preserve the phase and the number of remaining runs.
+        # The interval starts at the time of the apply, which is now in the future. Shift the start
+        # back by whole periods, to preserve the phase and the number of remaining runs.
         shift_s = math.ceil(back_s / times.every_s) * times.every_s
         job.schedule_set_s -= shift_s
         job.scheduled_until_s -= shift_s
     else:
-        # Go back to the moment of the jump, in case a run has become due since then.
+        # Resume the schedule from the moment of the clock jump, in case a run has become due since.
         unnoticed_s = s.now_s - s.clock_set_s
         job.scheduled_until_s = now_s - (unnoticed_s if unnoticed_s < _WAIT_OUT_S else 0.0)
     job.awaited_s = None

@@ -31,7 +31,7 @@ def _named(version: Version) -> list[int]:
 
 
 def _labelled(version: Version) -> set[int]:
-    """Return the numbers with which labels override the service ports in marathon-lb."""
+    """Return the port numbers in `HAPROXY_n_PORT` labels, which override service ports."""
     if not (labels := version.document.get("labels")):
         return set()
     positions = range(len(version.document.get("ports", ())))
@@ -52,7 +52,7 @@ def _only_bound(version: Version) -> set[int]:
 
 
 def _holders(job: Job) -> set[Version]:
-    # A failed update returns to the stable version, which needs its service ports again.
+    # Include the stable version during an update, because a rollback needs its service ports.
     may_return = job.update is not None and job.update.state != "complete"
     return {job.current, (may_return and job.stable) or job.current} if job.versions else set()
 
@@ -70,7 +70,8 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
     if not (wanted := _labelled(version).union(_named(version)) - {0}):
         return []
     own, bound = () if job.deleting else _holders(job), _only_bound(version)
-    # Allow the ports that the job already has, because earlier releases accepted duplicates.
+    # Allow the ports that the job already has, because earlier mesos-py releases accepted
+    # duplicates.
     kept = {number for each in own for number in _held(each) - (_only_bound(each) - bound)}
     jobs = (each for each in s.jobs.values() if each is not job and not each.deleting)
     shared: set[int] = set()
@@ -88,7 +89,7 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
 
 
 def backfill(s: State, job: Job) -> None:
-    """Assign service ports to versions that were stored in format 1, which had none."""
+    """Assign service ports to versions from storage format 1, which had no service ports."""
     for version in reversed(job.versions.values()):
         if version.document.get("ports") and not version.service_ports:
             version.service_ports = assign(s, job, version)

@@ -48,7 +48,8 @@ def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: scaling.FindB
 
 
 def _prune_retries(s: State, job: Job, update: Update, indices: Collection[int]) -> None:
-    # During a drain, the stable version may have to start again beside an update.
+    # During a drain, instances of the stable version may be restarted in the middle of an update,
+    # so keep their retries too.
     wanted = job.current.revision, job.stable.revision if job.stable and job.vacating else None
     unwanted = [
         each
@@ -104,7 +105,7 @@ def _credit_readiness(s: State, job: Job) -> None:
 
 
 def _credit_clean_exits(s: State, job: Job, indices: Collection[int]) -> None:
-    """Advance the update of a Marathon worker whose tasks finish before they count as stable."""
+    """Advance the update of a Marathon app whose tasks exit with 0 before they count as stable."""
     update, version = job.update, job.current
     if update is None or not update.finished or update.state not in ("rolling", "failed"):
         return

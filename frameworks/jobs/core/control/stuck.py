@@ -1,7 +1,8 @@
 """Keep a run that cannot proceed from blocking a corrected job file or the job's next run.
 
-Only a run without any task gives way. A task that runs, or that may still run on a lost agent, is
-ended by `timeout`, `replace_after` or the user, because `overlap = "skip"` forbids a second copy.
+Only runs without tasks are ended here, because `overlap = "skip"` forbids a second copy of a task.
+A task that is running, or may be running on a lost agent, must be ended by `timeout`,
+`replace_after` or the user.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ def _is_outdated(job: Job, run: Run, version: Version) -> bool:
 
 def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
     """Return whether `version` replaces an outdated run that has no tasks and no successes yet."""
-    # Applying a job without a trigger replaces its runs at once, and a paused job starts none.
+    # A paused job starts no runs. For a job without a schedule or parents, the apply request itself
+    # replaces the runs.
     if version.spec.paused or not version.has_trigger:
         return False
     if s.rewind.holds(job.id, run.number):
@@ -34,7 +36,7 @@ def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
 
 
 def renew_outdated(s: State, job: Job) -> None:
-    """Start the runs of older versions again with the current one, unless that loses work."""
+    """Restart the runs of older versions with the current version, unless work would be lost."""
     for run in job.active_runs:
         if is_renewed_by(s, job, run, job.current):
             runs.end(s, job, run, "stopped", f"replaced by version {job.current.number}")
@@ -45,9 +47,10 @@ def renew_outdated(s: State, job: Job) -> None:
 
 
 def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
-    """Return whether a run has no task, and has finished no index for half a period."""
+    """Return whether a run has no tasks and has finished no index for half of `period_s`."""
     if run.backfill and not (run.has_begun or job.spec.wait_for_dependents):
-        # A dependent job that hangs must not stop the schedule for good.
+        # A backfill waits for dependent jobs to finish. Limit that wait, so that a hung dependent
+        # job cannot block the schedule forever.
         return s.now.wall_s - run.start_s >= period_s / 2
     if run.held or job.has_tasks(run):
         return False
@@ -72,7 +75,7 @@ def give_way(s: State, job: Job, run: Run) -> float:
 
 
 def advice(job: Job) -> list[Wait]:
-    """Return advice for the user if an active run has caused the schedule to skip a time."""
+    """Return advice for the user if an active run has caused the schedule to skip a run."""
     active, latest = job.active_runs, next(reversed(job.runs.values()), None)
     if not (job.spec.schedule and active and latest and latest.state == "skipped"):
         return []

@@ -83,7 +83,7 @@ def template_of(version: Version) -> TaskInfo:
 
 
 def _process(given: Process, version: Version) -> TaskProcess:
-    """Describe a set-up step or sidecar. The agent adds the task's variables and mounts."""
+    """Build a set-up step or sidecar. The agent adds the task's environment and mounts."""
     command = command_info(given.command or "unused", env=given.env)
     if given.command is None:
         command.ClearField("value")
@@ -106,9 +106,10 @@ def _add_login(image: Image, version: Version) -> None:
 
 
 def template_for(job: Job, want: Want) -> TaskInfo:
-    """Build the TaskInfo template for a want, including scheduling labels such as the priority.
+    """Build the TaskInfo template for the instances in `want`, with their scheduling labels.
 
-    The labels come from the job's newest definition, even if the tasks run an older version.
+    The labels, such as the priority, come from the job's newest definition, even if the tasks run
+    an older version.
     """
     info, spec, run = template_of(want.version), job.spec, want.run
     labels = UnitLabels(job.name, priority=spec.priority, pausable=job.is_pausable(want.version))
@@ -118,8 +119,9 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     elif run is not None and want.version.spec.task.gang:
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     if job.inherited:
-        # Give the tasks the inherited rank too. If running tasks ranked below waiting tasks, two
-        # jobs with inherited ranks would keep preempting each other.
+        # The job has inherited the priority of a service that waits for it. Label the tasks with
+        # that priority too. If running tasks ranked below waiting tasks, two such jobs would keep
+        # preempting each other.
         labels = labels._replace(service=job.name, priority=job.inherited.priority, pausable=False)
     labels.add_to(info)
     if want.endpoints:
@@ -137,7 +139,7 @@ def template_for(job: Job, want: Want) -> TaskInfo:
 def fill_in(
     info: TaskInfo, version: Version, run: Run | None, attempt: Attempt, resources: Resources
 ) -> None:
-    """Turn a copy of the template into the task of an attempt."""
+    """Fill in `info`, a copy of the TaskInfo template, with the details of one attempt."""
     info.task_id.value, info.agent_id.value = attempt.task_id, attempt.agent_id
     del info.resources[:]
     info.resources.extend(resources.to_proto())
@@ -208,7 +210,7 @@ def _add_ports(info: TaskInfo, task: TaskSpec, numbers: list[int]) -> None:
         if task.bridged:
             for protocol in port.protocols:
                 map_port(info, number, inside, protocol)
-        # The agent probes from inside the task's network.
+        # Use the container port, because the agent runs health checks inside the task's network.
         if task.health is not None and task.health.port == position:
             check = info.health_check
             (check.http if check.HasField("http") else check.tcp).port = inside

@@ -1,4 +1,4 @@
-"""Start the runs that a schedule or `after` calls for."""
+"""Start batch runs when a schedule is due, or when the jobs listed in `after` have succeeded."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ __all__ = ["CONFIRM_S", "fire", "next_time_s"]
 CONFIRM_S: Final = 30.0
 # How often a waiting schedule checks whether the wall clock was set forward.
 _CLOCK_CHECK_S: Final = 30.0
-# Beyond this many rounds of counting, the number of missed times is estimated.
+# Missed scheduled times are counted in batches. If more batches than this remain, the number is
+# estimated instead.
 _MAX_COUNTING_ROUNDS: Final = 10
 _ABSENT: Final = "the scheduler was not running, or the clock was set forward"
 
@@ -49,7 +50,7 @@ def fire(s: State, job: Job) -> None:
 
 
 def _review_gates(s: State, job: Job) -> None:
-    """Recompute the job's gates, because a job in `after` may have been created since the apply."""
+    """Recompute `version.gates`, because a job in `after` may have been created since the apply."""
     version = job.current
     if (gates := dependencies.gates_of(s, version)) == tuple(version.gates):
         return
@@ -71,7 +72,8 @@ def _on_parents(s: State, job: Job) -> None:
         return
     time_s = parents.time_s(s, job)
     if any(run.scheduled_s == time_s and not run.has_begun for run in active):
-        # A run for this time has been waiting, so it will read the new results.
+        # A run for this scheduled time is already waiting to launch. That run will read the new
+        # results, so do not start another.
         parents.mark_used(s, job)
         return
     if not all(_is_superseded(s, job, run) for run in active):
@@ -85,7 +87,7 @@ def _on_parents(s: State, job: Job) -> None:
 
 
 def _is_superseded(s: State, job: Job, run: Run) -> bool:
-    """Return whether a run without tasks gives way, now that all parents have new results."""
+    """Return whether to replace a run without tasks, now that all parents have new results."""
     if run.cause != "start" and not run.succeeded:
         return True
     return stuck.is_stuck(s, job, run, parents.period_s(s, job))
@@ -100,7 +102,10 @@ def _is_in_doubt(s: State, job: Job) -> bool:
 
 
 def _on_schedule(s: State, job: Job, schedule: Schedule) -> None:
-    """Handle the due times. The cursor and the run are stored in one write."""
+    """Start a run for the latest due time, and record the earlier due times as missed.
+
+    The run and `job.scheduled_until_s` are stored in one atomic write.
+    """
     times, now_s, set_s = schedule.times, s.now.wall_s, job.schedule_set_s
     first_s = times.next_s(job.scheduled_until_s, set_s)
     count, last_s = times.due(job.scheduled_until_s, now_s, set_s)
@@ -147,7 +152,7 @@ def _start_or_skip(s: State, job: Job, schedule: Schedule, time_s: float) -> Non
 
 
 def _stuck_runs(s: State, job: Job, schedule: Schedule) -> list[Run]:
-    """Return the runs that must give way, so that the due time is not skipped."""
+    """Return the stuck runs that must be ended so that the next scheduled run can start."""
     active = job.active_runs
     found = [run for run in active if stuck.is_stuck(s, job, run, nights.period_s(job))]
     if schedule.overlap == "allow":

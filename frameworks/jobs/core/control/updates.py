@@ -46,7 +46,7 @@ def enter(s: State, job: Job, state: str, message: str | None = None) -> None:
 
 
 def advance(s: State, job: Job, indices: Collection[int]) -> None:
-    """Move the update on if its instances allow it, or fail it."""
+    """Advance the update to its next phase, or fail it, based on the state of the instances."""
     update, policy = job.update, job.spec.update
     assert update is not None
     if update.state in ("complete", "rolled_back", "halted", "cancelled"):
@@ -77,9 +77,10 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
 
 
 def _awaits_exits(job: Job, update: Update) -> bool:
-    """Return whether old instances were using their drain time or grace since the last round.
+    """Return whether old instances have been shutting down since the previous scheduling round.
 
-    That time says nothing about the new version, so it does not count towards the deadline.
+    Their drain time and grace period are not the new version's fault, so they do not count towards
+    the update's deadline.
     """
     was_waiting, revision = update.awaits_exits, job.current.revision
     update.awaits_exits = any(
@@ -122,7 +123,7 @@ def _succeed(s: State, job: Job, update: Update, indices: Collection[int]) -> No
     if indices and not version.stable:
         version.stable = True
         s.save(job, version)
-        # The next round stops the instances that were kept for a rollback.
+        # The next scheduling round stops the old instances that were kept for a rollback.
         s.wake(job)
     for each in job.attempts.values():
         is_managed = each.index in indices or job.type != SYSTEM

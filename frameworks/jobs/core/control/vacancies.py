@@ -1,8 +1,8 @@
 """Reserve the resources of a service's instance while the instance restarts or is updated.
 
-The vacancy is declared as a need, so that the master books the resources for the service. The
-master receives that need only after the task has ended, so the framework's own batch jobs also
-avoid the agent briefly.
+Such a reservation is a `Vacancy`. The scheduler declares a `Need` for the replacement, so that the
+master books the resources for the service. The master receives the `Need` only after the old task
+has ended. To cover that gap, the framework's own batch jobs briefly avoid the agent.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from frameworks.jobs.core.state.framework import Vacancy
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 
-# How long a vacancy lasts. An instance with a longer backoff is in a crash loop, and reserving its
-# resources would leave them idle.
+# How long an ended instance's resources stay reserved. An instance with a longer backoff is in a
+# crash loop, and reserving its resources would leave them idle.
 KEEP_S: Final = 3.0
 
 

@@ -9,7 +9,8 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 
 MAX_VERSIONS: Final = 10
-# Marathon clients identify a version by its time in milliseconds.
+# The minimum gap between version timestamps. Marathon clients identify a version by its time in
+# milliseconds, so the times must differ.
 _MIN_GAP_S: Final = 0.002
 
 
@@ -37,8 +38,8 @@ def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
     unused = [each for each in job.versions.values() if each not in kept]
-    # Prune a rollback that only undid a restart before the version that precedes it. Without that
-    # version, it would be mistaken for a rollback to another release.
+    # If a rollback only undid a restart, prune its version before the preceding version. Without
+    # the preceding version, the rollback would look like a return to a different definition.
     unused.sort(key=lambda each: each.number - 1.5 * rollbacks.stays_in_release(job, each))
     # Delete only a few versions at a time, to keep the registry write small.
     for version in unused[: min(excess, MAX_VERSIONS)]:

@@ -1,1 +1,1 @@
-"""Find agents for waiting instances, claim them, and declare the remaining demand."""
+"""Place waiting instances on agents, and tell the master about the instances that do not fit."""

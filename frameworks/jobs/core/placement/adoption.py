@@ -1,4 +1,4 @@
-"""Fill a job's indices with running tasks that a restored registry does not know.
+"""Adopt *orphans*: running tasks that are missing from a registry restored from a backup.
 
 Suppose that a backup lists task A as instance 0, and that task B has replaced A since. After the
 restore, the master reports B as an orphan. The job adopts B and forgets A, so it launches nothing.
@@ -31,7 +31,7 @@ _MAX_PORTS: Final = 1000
 
 
 def on_reported(s: State, reported: Input.Reported) -> None:
-    """Note a task that an agent has reported, and take over its framework if that is unknown."""
+    """Record a task that an agent has reported. Adopt the task's framework if it is unknown."""
     info, task, task_id = reported.framework, reported.task, reported.task.task_id.value
     labels = {each.key: each.value for each in task.labels.labels}
     if not ((parts := _TASK_ID.fullmatch(task_id)) and JOB_LABEL in labels and info.roles):
@@ -96,7 +96,7 @@ def orphans_of(s: State, job: Job) -> list[Orphan]:
 
 
 def former_id(s: State, name: str, owner: str | None) -> str:
-    """Return the job ID in the orphans of a service that the registry has lost, or "".
+    """Recover the ID of a service that the registry has lost from its orphan tasks, or return "".
 
     Reusing this ID lets `job logs` find the service's tasks.
     """
@@ -105,7 +105,7 @@ def former_id(s: State, name: str, owner: str | None) -> str:
 
 
 def adopt(s: State, job: Job) -> None:
-    """Turn the orphans that fit the job into attempts."""
+    """Add the orphan tasks that match the job to the job's attempts."""
     if job.stopped or not (orphans := orphans_of(s, job)):
         return
     stored: dict[tuple[int, int], list[Attempt]] = defaultdict(list)
@@ -130,7 +130,7 @@ def _is_alive(s: State, attempt: Attempt) -> bool:
 
 
 def _add(s: State, job: Job, attempt: Attempt, predecessors: list[Attempt]) -> None:
-    """Store an attempt in place of its dead predecessors, whose ends must not count as failures."""
+    """Store an adopted attempt, and remove its dead predecessors without counting failures."""
     for each in predecessors:
         if each.start_s < attempt.start_s and not _is_alive(s, each):
             s.set_stale(s.frameworks[each.framework_id], each.task_id, each.agent_id)
@@ -164,7 +164,7 @@ def _attempt(orphan: Orphan, version: Version, index: int) -> Attempt:
         start_s=orphan.start_s,
         run=orphan.run,
         index=index,
-        # Port 0 stands for a port that the task's own definition does not have.
+        # Use 0 for a port that the job defines but the adopted task does not have.
         ports=[each or next(others, 0) for each in known],
         ran=orphan.ran,
         healthy=orphan.healthy,
@@ -180,19 +180,20 @@ def _as_instance(s: State, job: Job, orphan: Orphan) -> Attempt | None:
         return None
     if (version := _version_of(job, orphan)) is not None:
         return _attempt(orphan, version, index)
-    # The orphan may run an update that the restore lost. Treat it as up to date, because replacing
-    # it would undo that update.
+    # The orphan may run an update that the restore lost. Treat the task as up to date, because
+    # replacing the task would undo that update.
     attempt = _attempt(orphan, job.current, index)
     attempt.version = UNKNOWN_VERSION
     return attempt
 
 
 def _version_of(job: Job, orphan: Orphan) -> Version | None:
-    """Return the stored version that an orphan runs, unless the job has left that version."""
+    """Return the stored version that an orphan runs, or None if it is unknown or superseded."""
     is_settled = job.update is None or job.update.state in ("complete", "rolled_back")
     if orphan.job_id != job.id or (is_settled and orphan.revision != job.current.revision):
         return None
-    # Check the time too, because a version created after the rewind can reuse a lost revision.
+    # Check the time too. A version created after the registry restore can reuse the revision number
+    # of a lost version.
     same = (each for each in reversed(job.versions.values()) if each.revision == orphan.revision)
     return next((each for each in same if each.time_s <= orphan.start_s), None)
 
@@ -213,7 +214,7 @@ def _index_for(s: State, job: Job, orphan: Orphan) -> int | None:
 
 
 def _follow_promotion(s: State, job: Job) -> None:
-    """Promote an update that has replaced the stable instances since the backup."""
+    """Promote an update if the running tasks show that it was promoted after the backup."""
     if job.update is None or job.update.promoted or job.update.fresh:
         return
     alive = [each for each in job.attempts.values() if _is_alive(s, each)]
@@ -223,7 +224,10 @@ def _follow_promotion(s: State, job: Job) -> None:
 
 
 def confirm(s: State, job: Job) -> list[str]:
-    """Take an applied job file as the definition of the adopted instances, and return warnings."""
+    """Assume that adopted instances of unknown version run the job file that was just applied.
+
+    Returns warnings for the user.
+    """
     if job.type == BATCH or not s.rewind.id or s.rewind.hold:
         return []
     adopt(s, job)
@@ -243,7 +247,7 @@ def confirm(s: State, job: Job) -> list[str]:
 
 
 def describe(job: Job) -> str:
-    """Return a warning if adopted instances may run another definition, or an empty string."""
+    """Return a warning if the version of some adopted instances is unknown, or ""."""
     if not (count := sum(each.version == UNKNOWN_VERSION for each in job.attempts.values())):
         return ""
     return (
@@ -256,7 +260,7 @@ def describe(job: Job) -> str:
 
 
 def _revive_gang(s: State, job: Job, run: Run, orphans: list[Orphan]) -> list[Attempt]:
-    """Mark a gang as intact if all members of one launch are running, and return the new ones."""
+    """Resume a gang if all members of one launch are running. Return the members to adopt."""
     version = job.versions[run.version]
     if not version.spec.task.gang:
         return []
@@ -287,7 +291,8 @@ def _as_batch_task(s: State, job: Job, orphan: Orphan) -> Attempt | None:
         if not same or any(_is_alive(s, a) or a.start_s >= orphan.start_s for a in same):
             return None
     while run.next_index <= index:
-        # The results of the indices in between are lost, so they must not count as finished.
+        # The restore lost the results of the indices between `next_index` and the orphan's index.
+        # Add retries, so that those indices do not count as finished.
         retry = Retry(run.number, version.revision, run.next_index)
         if run.selects(retry.index):
             job.retries[retry.slot] = retry

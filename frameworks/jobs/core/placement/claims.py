@@ -1,6 +1,7 @@
-"""Turn a job's wants into stored attempts and a commit.
+"""Launch the instances in `job.wants`: store their attempts, and send a commit to the master.
 
-The master's outlook for the job's need decides where the job tries:
+The master's `Outlook` says whether resources are booked for the job (ready), and whether other
+launches would be rejected (blocked). The outlook decides which agents the job tries:
 
 | Outlook           | The job claims                                         |
 |-------------------|--------------------------------------------------------|
@@ -42,16 +43,18 @@ MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
 # A gang's commit cannot be split, and must fit in one message of 32 MiB.
 MAX_GANG_BYTES: Final = 28 * 1024 * 1024
 _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
-# A blocked job tries to commit anyway after this long, and again whenever its waiting time has
-# doubled. The master may be blocking the job only because its declared need is inexact.
+# If the master reports a job as blocked, the job tries to launch anyway after this long, and again
+# whenever its waiting time has doubled. The block may only be due to a `Need` that describes the
+# job inexactly.
 FIRST_PROBE_S: Final = 300.0
 
-# The number of instances that each agent may take, or None for any agent with room.
+# The number of instances that each agent may take, by agent ID. None allows any agent with enough
+# free resources.
 _Scope: TypeAlias = Mapping[str, int] | None
 
 
 def place(s: State, job: Job) -> None:
-    """Launch as many of the job's wants as fit, and leave the others in `job.wants`."""
+    """Launch as many of the instances in `job.wants` as fit, and leave the others there."""
     if not job.wants:
         if all(each.reported is not None for each in job.attempts.values()):
             job.starved_s, job.pace = math.inf, Pace()
@@ -80,17 +83,21 @@ def place(s: State, job: Job) -> None:
 
 
 def _wake_after_maintenance(s: State, job: Job, want: Want, room: Room) -> None:
-    """Wake the job when maintenance that blocks it ends, because no cell update signals that."""
+    """Wake the job when a maintenance window that blocks it ends.
+
+    A timer is needed because the master sends no cell state update at that time.
+    """
     now_s, limit_s = s.now.wall_s, want.version.spec.hard_limit_s
     ends = (each.end_s for each in room.maintenance if each.excludes(now_s, limit_s))
     attempts.is_due(s, job, min(ends, default=math.inf))
 
 
 def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:
-    """Return where the job may claim resources now, in order of preference."""
+    """Return the sets of agents on which the job may launch now, in order of preference."""
     assert framework.link is not None
     booked = framework.booked(job)
-    # Until its result arrives, a commit is not reflected in the bookings.
+    # Wait for the result of the job's pending commit. Until then, `booked` still includes the
+    # resources that the commit uses.
     if booked and any(each.job == job.name for each in framework.link.commits):
         return []
     scopes: list[_Scope] = [booked] if booked else []
@@ -104,7 +111,7 @@ def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:
 
 
 def on_blocked(s: State, job: Job) -> None:
-    """Schedule a blocked job's next trial commit, unless one is already scheduled."""
+    """Schedule a trial launch for a job that the master reports as blocked, if none is pending."""
     if job.pace.probe_s == math.inf:
         job.pace.probe_s = s.now_s + max(FIRST_PROBE_S, s.now_s - job.starved_s)
     s.wake(job, job.pace.probe_s)
@@ -118,12 +125,13 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
         return False
     if want.run is not None and framework.kept_agents(s.now_s):
         s.wake(job, s.now_s + AGAIN_S)
-        # The role may be at its quota. A batch task on any agent would then use the quota that the
-        # restarting service needs.
+        # A reduced `window` means that launches were recently denied, so the role may be at its
+        # quota. A batch task on any agent would then use the quota that a restarting service needs.
         if job.pace.window < MAX_CLAIMS:
             return False
     if want.run is not None and job.pace.is_held_up:
-        # After a failover, let services retry before batch jobs, so that they get resources first.
+        # After a failover, let services retry before batch jobs, so that services get resources
+        # first.
         watchers = framework.active_watchers()
         services = (each for each in watchers if each.type != BATCH and each.pace.is_held_up)
         if any(s.now_s < each.pace.not_before_s for each in services):
@@ -188,7 +196,7 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
 def _choices(
     want: Want, placer: Placer, scopes: list[_Scope], limit: int
 ) -> Iterator[tuple[Slot, CellAgent]]:
-    """Yield up to `limit` slots with their chosen agents, and remove those slots from the want.
+    """Yield up to `limit` instances with their chosen agents, and remove them from `want`.
 
     The caller must call `placer.take` for each pair before it asks for the next pair.
     """
@@ -238,7 +246,8 @@ def _commit_gang(
         room.take(agent, claim.taken)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
         _store(s, job, attempt, claim)
-    # Store the run after its members, so that a restart discards an incomplete set of members.
+    # Store the run after its members. If the scheduler restarts between the writes, the gang counts
+    # as not launched, and the stored members are discarded.
     run.next_index, run.message, want.slots = run.instances, "", []
     s.save(job, run)
     if run.submission is not None:
@@ -300,7 +309,7 @@ def _new_attempt(
 
 
 def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
-    """Record that the index of a new attempt no longer waits."""
+    """Mark a new attempt's index as launched: drop its retry and advance `run.next_index`."""
     version, run, index = want.version, want.run, attempt.index
     if (retry := job.retries.pop((attempt.run, version.revision, index), None)) is not None:
         attempt.failures = retry.failures

@@ -1,13 +1,14 @@
-"""Declare a framework's needs, in the order in which its jobs should start.
+"""Tell the master which tasks a framework wants to run, as a list of `Need`s in start order.
 
-The master matches what a framework holds to its needs by amount and in order, so the needs are:
+The master matches a framework's allocated resources to the list by amount and in order. The list
+therefore has four parts:
 
 1. The running tasks, under the name "running".
-2. The tasks of unanswered commits. Once launched, they cannot be mistaken for an older job's.
-3. The waiting instances and vacancies, by `precedence`.
-4. The submissions that wait behind others of their shape.
+2. The tasks of unanswered commits. Listing them keeps them from counting towards an older job.
+3. The waiting instances and restarting service instances, sorted by `precedence`.
+4. The submissions that are queued behind similar submissions.
 
-The second and third kinds are named after their jobs. The master keeps a need's waiting time and
+The second and third parts are named after their jobs. The master keeps a need's waiting time and
 booking by its name and size, and only tasks with that name in their need label take the booking.
 """
 
@@ -37,9 +38,11 @@ from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
 
 # Each change of needs costs the master an allocation, so changes are coalesced.
 RESTATE_S: Final = 0.25
-# Needs that name agents follow changes of the cell state at most this often.
+# The minimum time between updates of the `Need`s that list specific agents, when the cell state
+# changes.
 REVIEW_S: Final = 5.0
-# A pause per examined task or agent, which bounds the share of time spent on reviews.
+# The delay after a scan, per task or agent examined. The delay limits the share of the scheduler's
+# time that such scans take.
 PAUSE_PER_ITEM_S: Final = 2e-5
 _ITEMS_PER_WANT: Final = 20
 _MAX_KINDS: Final = 20
@@ -50,13 +53,13 @@ _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
     *("priority", "service", "preemptible", "surge"),
 )
-# A constraint that no agent meets. It makes `explain` report that no agent matches when a need
+# A constraint that no agent meets. It makes `explain` report that no agent matches when a `Need`
 # cannot express the job's placement rules.
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 def precedence(job: Job) -> tuple[int, bool, float, int, str]:
-    """Sort jobs by priority, then services before batch jobs, and then the oldest first."""
+    """Return a job's sort key: highest priority first, then services, then the longest wait."""
     if job.type != BATCH or job.inherited:
         return -(job.inherited or job.spec).priority, False, job.starved_s, 0, job.name
     runs = [want.run for want in job.wants if want.run] or job.active_runs
@@ -71,16 +74,16 @@ def precedence(job: Job) -> tuple[int, bool, float, int, str]:
 
 
 def on_commit(s: State, framework: Framework) -> None:
-    """Redeclare the needs right after a commit if the framework has several waiting jobs.
+    """Resend the framework's `Need`s right after a commit if several jobs are waiting.
 
-    Otherwise the master could count the new tasks towards another job's need.
+    Otherwise the master could count the new tasks towards another job's `Need`.
     """
     if len(framework.watchers) > 1:
         s.remind("declare", framework.id, max(s.now_s, framework.prompt_declare_s))
 
 
 def declare(s: State, framework: Framework) -> None:
-    """Send the needs of the running and waiting instances, if they have changed."""
+    """Send the master the `Need`s for the running and waiting instances, if they have changed."""
     link, room = framework.link, framework.room
     if link is None or not link.session.subscribed:
         return
@@ -96,7 +99,7 @@ def declare(s: State, framework: Framework) -> None:
                 continue
             items += _ITEMS_PER_WANT
             if _runs_anywhere(framework, want):
-                # Review this need later, because an agent that cannot run the image may join.
+                # Recompute this `Need` later, because an agent that cannot run the image may join.
                 names_agents |= has_image(want.version.spec.task.container)
                 waiting.append(_need_of(job, want.version, len(want)))
                 continue
@@ -117,15 +120,17 @@ def declare(s: State, framework: Framework) -> None:
 
 
 def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) -> Iterator[Need]:
-    """Yield one need per line for the submissions that wait behind the front of the line.
+    """Yield one `Need` for the backlog of each queue of similar submissions.
 
-    The master serves an owner's oldest need first, but only jobs at the front can use a booking.
-    The backlog's need is therefore renamed whenever the front changes, so that it is always newer
-    than the needs of the front.
+    Only the first few jobs in a queue (the front) try to launch. The other jobs are the backlog.
+    The master books resources for an owner's oldest `Need` first, but the backlog cannot use a
+    booking. The backlog's `Need` is therefore renamed whenever the front changes, which makes it
+    newer than the `Need`s of the front.
     """
     lines, committing = s.shape_lines, {each.job for each in link.commits}
-    # Keep a line's backlog while the jobs at its front are launching and have no waiting need.
-    # Otherwise the resources that were preempted for the backlog would go back to the victims.
+    # Keep declaring a queue's backlog while its first jobs are launching and so are absent from
+    # `waiting`. Otherwise the resources that were freed for the backlog would go back to the
+    # preempted jobs.
     framework.backlogs = {
         line: need
         for line, need in framework.backlogs.items()
@@ -142,7 +147,7 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:
-    """Build the need for `count` instances of a version, without placement constraints."""
+    """Build the `Need` for `count` instances of a version, without placement constraints."""
     spec, task, rank = version.spec, version.spec.task, ranks.rank_of(job)
     per_agent, same, same_is_preferred = 0, "", False
     if task.gang:
@@ -166,14 +171,17 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:
-    """Shorten a list of more than `limit` needs by merging similar needs after `limit // 2`."""
+    """Shorten `needs` if it exceeds `limit`, by merging similar entries from `limit
+
+    2` on.
+    """
     if len(needs) <= limit:
         return needs
     return chain(needs[: limit // 2], _merged(needs[limit // 2 :]))
 
 
 def _merged(needs: list[Need]) -> Iterator[Need]:
-    """Join neighbours that differ only in name and count, under the name of the first."""
+    """Merge adjacent `Need`s that differ only in name and count, keeping the first name."""
     for _, group in groupby(needs, _MERGE_KEY):
         first, *others = group
         if first.gang:
@@ -183,7 +191,10 @@ def _merged(needs: list[Need]) -> Iterator[Need]:
 
 
 def _vacant(s: State, framework: Framework) -> dict[Job, list[Need]]:
-    """Return the needs of the vacancies by job, and forget the vacancies that are over."""
+    """Return the `Need`s that reserve resources for restarting service instances, by job.
+
+    Also removes the expired entries of `framework.vacancies`.
+    """
     found: dict[Job, list[Need]] = {}
     for (job, index), each in list(framework.vacancies.items()):
         if s.now_s >= each.until_s:
@@ -191,7 +202,7 @@ def _vacant(s: State, framework: Framework) -> dict[Job, list[Need]]:
             continue
         s.remind("declare", framework.id, each.until_s)
         retries = (r for r in job.retries.values() if r.index == index and s.now_s < r.due_s)
-        # Once its backoff is over, the instance has a need of its own.
+        # Cover only the backoff. Afterwards, the instance is declared like any waiting instance.
         if (retry := next(retries, None)) is not None:
             task = job.spec.task
             is_tied = job.type == SYSTEM or _is_confined(framework, task) or task.fixed_ports
@@ -205,7 +216,7 @@ def _running(framework: Framework, link: Link) -> Counter[Running]:
     claimed = {task_id for commit in link.commits for task_id in commit.task_ids}
     running: Counter[Running] = Counter()
     for job in dict.fromkeys(framework.tasks.values()):
-        # Group the attempts first, because sizes are slow to look up and to hash.
+        # Group the attempts by revision first, because resource sizes are slow to look up and hash.
         groups: defaultdict[int, list[Attempt]] = defaultdict(list)
         for task_id, attempt in job.attempts.items():
             if task_id in framework.tasks and task_id not in claimed and not attempt.lost_s:
@@ -228,7 +239,7 @@ def _committed(framework: Framework, link: Link) -> Iterator[Need]:
 
 
 def _is_confined(framework: Framework, task: TaskSpec) -> bool:
-    """Return whether a task's rules, volume or image keep it from some agents."""
+    """Return whether a task's placement rules, volume or image rule out some agents."""
     room = framework.room
     return bool(task.rules or task.volume) or (room is not None and room.is_confined_by_image(task))
 
@@ -241,7 +252,7 @@ def _runs_anywhere(framework: Framework, want: Want) -> bool:
 
 
 def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: Room) -> list[Need]:
-    """Return the needs of a want that cannot use every agent."""
+    """Return the `Need`s for waiting instances that can run only on some agents."""
     task, placer = want.version.spec.task, Placer(s, job, want.version, room)
     if task.gang:
         return list(_gang_need(s, job, want, placer, room))
@@ -252,8 +263,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         framework.partly_declared.add(job)
     needs = []
     for slot, count in islice(kinds.items(), _MAX_KINDS):
-        # A need cannot express `max_per` or fixed ports, so ask for one instance at a time. The
-        # master might book a second instance where it cannot run.
+        # A `Need` cannot express `max_per` or fixed ports, so ask for one instance at a time.
+        # Otherwise the master might book a second instance where it cannot run.
         is_single = task.rules.max_per or task.fixed_ports
         if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
@@ -266,7 +277,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
 def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> Iterator[Need]:
     task, need = want.version.spec.task, _need_of(job, want.version, len(want))
     if task.volume or task.rules.max_per.keys() - {HOSTNAME}:
-        # A need cannot state these rules, so name the agents of one valid placement.
+        # A `Need` cannot express volumes or `max_per` on attributes, so list the agents of one
+        # valid placement.
         if counts := gangs.plan(s, job, want.version, room.idle()).counts:
             yield _restricted(replace(need, per_agent=max(counts.values())), counts, room)
     elif agents := {a.id for a in room.view if not placer.mismatch(a, want.slots[-1])}:
@@ -274,7 +286,7 @@ def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> It
 
 
 def _restricted(need: Need, agent_ids: Collection[str], room: Room) -> Need:
-    """Restrict a need to `agent_ids`, with an allow list or a deny list, whichever is shorter."""
+    """Restrict a `Need` to `agent_ids` with an allow list or a deny list, whichever is shorter."""
     if len(agent_ids) == 1:
         return replace(need, agent_id=next(iter(agent_ids)))
     are_few = 2 * len(agent_ids) < len(room.view.agents)

@@ -17,7 +17,10 @@ from mesos_py.scheduler.placement import most_in_one_group, tightest_groups
 
 
 class Plan(NamedTuple):
-    """The members' agents and claims in rank order, or else why the gang does not fit."""
+    """A gang's placement: the agent and resources of each member, in rank order.
+
+    If the gang does not fit, `members` is empty and `obstacle` gives the reason.
+    """
 
     members: list[tuple[CellAgent, Claim]]
     obstacle: str = ""
@@ -38,8 +41,9 @@ def plan(
 ) -> Plan:
     """Place a gang without changing `room`, as if the attempts in `ended` did not exist.
 
-    With `booked`, use only those agents, each for at most its number of members. With `same` or
-    `prefer_same`, try the values of the attribute one by one, from the tightest fit.
+    `booked`, if given, maps the allowed agents to their maximum number of members. If the gang sets
+    `same` or `prefer_same`, agents are grouped by that attribute, and the groups are tried from the
+    tightest fit.
     """
     gang, size = version.spec.task.gang, version.spec.instances
     assert gang is not None
@@ -56,7 +60,8 @@ def plan(
         key=lambda group: sum(anywhere.slots(a) for a in group if anywhere.is_safe(a)) < size
     )
     for group in groups:
-        # There can be as many groups as agents, so no step here may read the whole cluster.
+        # There can be as many groups as agents, so scanning the whole cluster in this loop would
+        # take quadratic time.
         placer = Placer(s, job, version, room.copy(group), ended)
         placer.confine({agent.id: anywhere.slots(agent) for agent in group})
         if len(members := _take_members(placer, version.spec, seed)) == size:

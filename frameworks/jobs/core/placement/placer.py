@@ -25,7 +25,8 @@ from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.placement import best_fit
 from mesos_py.v1.types_pb2 import Offer
 
-# How long a service prefers other agents after an instance failed there before it was stable.
+# How long a service avoids an agent, if possible, after an instance failed on that agent before
+# becoming stable.
 SUSPECT_S: Final = 600.0
 _MAX_REASONS: Final = 4
 
@@ -50,7 +51,7 @@ class Claim(NamedTuple):
 
 
 class Placer:
-    """The placement of one version's instances, as if the attempts in `ended` did not exist."""
+    """A greedy chooser of agents for one version's instances. Attempts in `ended` are ignored."""
 
     def __init__(
         self, s: State, job: Job, version: Version, room: Room, ended: Collection[Attempt] = ()
@@ -59,7 +60,7 @@ class Placer:
         self._task, self._spread = version.spec.task, version.spec.spread
         self._version, self._ended = version, ended
         self._limit_s = version.spec.hard_limit_s
-        # The members of a gang that have no agent yet.
+        # The number of gang members that have no agent yet.
         self._missing = version.spec.instances
         self._fixed = ranges.normalised((port, port) for port in self._task.fixed_ports)
         self._dynamic = sum(not port.host for port in self._task.ports)
@@ -69,7 +70,7 @@ class Placer:
         self._present: Counter[tuple[str, str | None]] = Counter()
         self._staying: Counter[tuple[str, str | None]] = Counter()
         self._placed: Counter[str] = Counter()
-        # The instances that each agent may still take, or None for no such limit.
+        # The number of instances that each agent may still take, or None for no such limit.
         self._allowed: Counter[str] | None = None
         self._heap: list[tuple[tuple[float, ...], str]] | None = None
         others = [each for each in job.attempts.values() if each not in ended]
@@ -111,12 +112,13 @@ class Placer:
         return found
 
     def _site(self, slot: Slot) -> volumes.Site | None:
-        """Return where an instance's volume is, or None unless the job declares a volume."""
+        """Return where an instance's volume is, or None if the job has no volume with a size."""
         if (volume := self._task.volume) is None or not volume.size_milli:
             return None
         volume_id = volume.id_for(slot.instance)
         site = volumes.find(self._s, self._version, self._room, volume_id)
-        # The cell state does not show a volume that an unanswered claim is creating.
+        # Check the scheduler's own records too. The cell state does not yet show a volume that a
+        # pending launch is creating.
         if site.agent and (location := volumes.location_of(self._s, self._version, volume_id)):
             user = volumes.user_of(self._s, location)
             if user is not None and user not in self._ended:
@@ -125,7 +127,7 @@ class Placer:
         return site
 
     def size_of(self, slot: Slot) -> Resources:
-        """Return the size of an instance, with the disk that its declared volume still lacks."""
+        """Return an instance's resources, including the disk to create or grow its volume."""
         if (site := self._site(slot)) is None:
             return self._task.size
         total = EMPTY if site.agent is None else self._room.total(site.agent)
@@ -142,7 +144,7 @@ class Placer:
         return is_allowed and not self._obstacle(agent, slot)
 
     def slots(self, agent: CellAgent) -> int:
-        """Return how many more instances fit on an agent, without regard to ports and rules."""
+        """Return how many more instances fit on an agent, ignoring ports and placement rules."""
         slots = self._room.slots(agent, self._task.size)
         if (gang := self._task.gang) and gang.per_agent:
             slots = min(slots, gang.per_agent - self._placed[agent.id])
@@ -153,11 +155,12 @@ class Placer:
         return [agent for agent in self._candidates() if self._can_take(agent, Slot(1))]
 
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
-        """Deduct an instance from the chosen agent. `seed` selects its ports."""
+        """Deduct an instance's resources from an agent. `seed` randomizes the choice of ports."""
         task, free = self._task, self._room.free(agent)
         ports = self._pick_ports(usable(free), seed) if task.ports or self._leads(slot) else []
         if self._leads(slot):
-            # Only the gang's leader needs a port. Rebuild the heap to restore agents without one.
+            # Only the gang's leader needs a port. Rebuild the heap, so that the other members can
+            # use agents without a free port.
             self._heap = None
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
@@ -180,7 +183,7 @@ class Placer:
         return Claim(taken, resources, ports, provision if is_declared else None)
 
     def agents_for(self, slot: Slot) -> Iterable[CellAgent]:
-        """Return the agent that an instance is pinned to, if it is known, or else all agents."""
+        """Return an instance's candidate agents: the agent that it is pinned to, or all agents."""
         agents = self._room.view.agents
         if slot.agent_id:
             return [agents[slot.agent_id]] if slot.agent_id in agents else []
@@ -344,7 +347,10 @@ def has_room(s: State, job: Job, version: Version, slot: Slot, leaving: Attempt)
 
 
 def find_blocker(s: State, job: Job, want: Want, candidates: list[Attempt]) -> Attempt | None:
-    """Return the first candidate to stop, if a want would fit once all candidates have ended."""
+    """Return which of `candidates` to stop first to free resources for a waiting instance.
+
+    Return None if the instance would not fit even after all candidates have ended.
+    """
     if (watched := s.watch(want.version, job, always=True)) is None:
         return None
     room = watched.copy()
@@ -352,12 +358,13 @@ def find_blocker(s: State, job: Job, want: Want, candidates: list[Attempt]) -> A
         release(room, job, each)
     if (agent := Placer(s, job, want.version, room, candidates).choose(want.slots[0])) is None:
         return None
-    # Prefer a candidate on the chosen agent. Stopping another can still free quota or `max_per`.
+    # Prefer a candidate on the chosen agent. Stopping a candidate elsewhere can still help, by
+    # freeing quota or lowering a `max_per` count.
     return next((each for each in candidates if each.agent_id == agent.id), candidates[0])
 
 
 def release(room: Room, job: Job, attempt: Attempt) -> None:
-    """Count the resources of an attempt as free in a tentative room."""
+    """Count an attempt's resources as free in `room`, which must be a copy made for planning."""
     if (agent := room.view.agents.get(attempt.agent_id)) is None:
         return
     task = job.version_of(attempt).spec.task

@@ -12,12 +12,19 @@ from mesos_py.resources import reservation_keys as keys
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.types_pb2 import Offer
 
-# The reservation label with the volume's ID, by which `mesos-py unreserve` selects its disk.
+# The key of the reservation label that holds the volume's ID. `mesos-py unreserve` uses the label
+# to find the volume's disk.
 LABEL: Final = "volume"
 
 
 class Provision(NamedTuple):
-    """The free resources that a volume takes, the volume, and the operations that make it."""
+    """A plan for providing an instance's volume.
+
+    Attributes:
+        taken: The free resources that the plan uses.
+        volume: The resulting volume.
+        operations: The operations that create or grow the volume.
+    """
 
     taken: Resources
     volume: Resources
@@ -40,14 +47,14 @@ def missing_disk(version: Version, index: int, available: Resources) -> Resource
 
 
 def source_disk(version: Version, index: int, free: Resources) -> Resources | None:
-    """Return free disk that can become the missing part of a volume, if there is enough."""
+    """Return free disk for creating or growing a volume, or None if there is too little."""
     assert version.spec.task.volume is not None
     if not (missing := missing_disk(version, index, free)):
         return EMPTY
     volume_id, milli = version.spec.task.volume.id_for(index), missing.scalars["disk"]
     existing = volumes.volumes_in(free).get(volume_id)
     disks = (k for k in free.scalars if keys.plain_name(k) == "disk" and not keys.is_volume(k))
-    # Like any other resource, reserved disk is used first.
+    # Use reserved disk before unreserved disk, as for any other resource.
     for key in sorted(disks, key=lambda key: (-len(keys.stack_of(key)), key)):
         disk = Resources({key: milli})
         if free.contains(disk) and (
@@ -62,7 +69,7 @@ def source_disk(version: Version, index: int, free: Resources) -> Resources | No
 def plan(version: Version, index: int, free: Resources) -> Provision:
     """Plan how to create, grow or reuse an instance's volume.
 
-    `source_disk` must have found disk.
+    The caller must have checked with `source_disk` that there is enough free disk.
     """
     declared, disk = version.spec.task.volume, source_disk(version, index, free)
     assert declared is not None

@@ -1,4 +1,4 @@
-"""Rank an owner's jobs, with priority inheritance along `after`.
+"""Rank an owner's jobs, with priority inheritance through job dependencies.
 
 A batch job for which a service waits takes that service's rank. Otherwise a migration would queue
 behind batch work that the service itself could preempt.
@@ -16,7 +16,7 @@ from frameworks.jobs.core.state.state import State
 
 
 def rank_of(job: Job) -> Rank:
-    """Return the rank with which a job's instances wait and launch."""
+    """Return a job's effective `Rank`, which may be inherited from a service that waits for it."""
     return job.inherited or _own_rank(job)
 
 
@@ -79,9 +79,10 @@ def _capped(s: State, job: Job, rank: Rank) -> Rank:
 
 
 def describe_split(s: State, version: Version, inherited: Rank | None = None) -> str:
-    """Warn if the default role of volumes separates a job from batch work that it outranks.
+    """Warn if a job cannot preempt its owner's batch work because a volume changed a job's role.
 
-    The master compares ranks only within a role, and cannot reserve disk for the role "*".
+    Disk cannot be reserved for the role "*", so jobs that create volumes run in DEFAULT_ROLE
+    instead. The master compares priorities only within one role.
     """
     spec, roles = version.spec, {"*", DEFAULT_ROLE}
     rank = inherited or Rank(spec.priority, spec.type != BATCH)

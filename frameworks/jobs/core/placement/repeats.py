@@ -1,4 +1,7 @@
-"""Keep batch work from running twice after a rewind, which forgets the work that has finished."""
+"""Keep batch work from running twice after a *rewind* to an outdated registry.
+
+A registry that is restored from a backup has no record of the work that finished later.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +21,15 @@ _HELD: Final = (
     "may have run since the registry was saved; "
     "`mesos-py job start` continues the run, and `mesos-py job stop` ends it"
 )
-# A job that waits for an orphan must poll, because the orphan's exit does not wake the job.
+# A job that waits for an orphan task must poll, because the orphan's exit does not wake the job.
 _POLL_S: Final = 2.0
-# How many submission numbers to skip after a rewind. Lost submissions may have used their numbers
-# in file names, so those numbers must not be reused.
+# How many submission numbers to skip after a registry restore. Submissions that the restore lost
+# may have used their numbers in file names, so those numbers must not be reused.
 _LOST_NUMBERS: Final = 1_000_000
 
 
 def on_rewind(s: State, rewind: Restoration) -> None:
-    """Hold the unfinished runs and skip the past times of schedules, once for each rewind."""
+    """Put unfinished runs on hold and skip past scheduled times, once per registry restore."""
     if rewind.id in ("", s.rewind.id):
         return
     time_s = rewind.restore_time.nanoseconds / 1e9
@@ -41,17 +44,17 @@ def on_rewind(s: State, rewind: Restoration) -> None:
         s.wake(job)
     if s.ledger.next_number > 1:
         s.ledger.skip_numbers(_LOST_NUMBERS)
-    # Store the rewind's ID last, so that a restart repeats an incomplete pass.
+    # Store the ID last. If the scheduler restarts before this write, it repeats the steps above.
     s.rewind.id = rewind.id
     s.journal.put(REWIND_KEY, rewind.id)
     s.journal.seal()
 
 
 def _pass_over_times(s: State, job: Job, until_s: float) -> None:
-    """Record the scheduled times that may have run since the registry was saved."""
+    """Mark as missed the scheduled times that may have run since the registry was saved."""
     assert job.spec.schedule is not None
     count, last_s = job.spec.schedule.times.due(job.scheduled_until_s, until_s, job.schedule_set_s)
-    # `due` stops counting early in a long gap.
+    # `due` stops counting early after a long outage, so look up the last time separately.
     last_s = nights.last_time_s(job, until_s) or last_s
     runs.pass_over(s, job, "missed", last_s, UNKNOWN_RESULT, count)
     job.scheduled_until_s = until_s
@@ -64,7 +67,10 @@ def _hold(s: State, job: Job, last: Run) -> None:
 
 
 def hold_applied(s: State, job: Job) -> list[str]:
-    """Hold the run that an apply has started if orphans show an earlier run. Return warnings."""
+    """Put a newly applied job's run on hold if orphan tasks show that the job has run before.
+
+    Returns warnings for the user.
+    """
     if not adoption.orphans_of(s, job):
         return []
     _hold(s, job, run := job.active_runs[-1])
@@ -72,13 +78,13 @@ def hold_applied(s: State, job: Job) -> list[str]:
 
 
 def held_runs(s: State, job: Job) -> list[Run]:
-    """Return the active runs that wait for `job start`."""
+    """Return the runs that a registry restore has put on hold until `job start`."""
     last = s.rewind.held_runs.get(job.id)
     return [] if last is None else [run for run in job.active_runs if run.number <= last]
 
 
 def release(s: State, job: Job) -> None:
-    """Let the job's held runs continue."""
+    """Resume the job's runs that a registry restore has put on hold."""
     if s.rewind.held_runs.pop(job.id, None) is not None:
         s.journal.put(HELD + job.id, None)
 
@@ -91,7 +97,7 @@ def _is_accounted_for(job: Job, run: Run) -> bool:
 
 
 def withhold(s: State, job: Job) -> None:
-    """Keep a batch job from launching tasks that may already have run before the rewind."""
+    """Keep a batch job from launching tasks that may already have run before a registry restore."""
     if job.type != BATCH or not s.rewind.id:
         return
     if all(_is_accounted_for(job, run) for run in held_runs(s, job)):
@@ -106,15 +112,17 @@ def withhold(s: State, job: Job) -> None:
             )
             s.wake(job, s.now_s + _POLL_S)
         job.wants.remove(want)
-        # The run's other indices wait for the same reason, and not for `parallel`.
+        # Report this reason for the run's other waiting indices too, instead of the `parallel`
+        # limit.
         number = want.run.number
         job.waits = [w._replace(reason=reason) if w.run == number else w for w in job.waits]
         job.waits.append(Wait(number, want.indices, reason))
 
 
 def describe(s: State, job: Job) -> str:
-    """Return a warning about the results that a batch job has lost, or an empty string."""
-    # Until the agents have reported, a held run may still turn out to need no `job start`.
+    """Return a warning about a batch job's results that a registry restore lost, or ""."""
+    # Do not warn until the agents have reported their tasks, because a run that is on hold may then
+    # resume without `job start`.
     return "" if s.rewind.hold else "; ".join(_warnings(s, job))
 
 

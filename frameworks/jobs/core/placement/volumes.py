@@ -1,8 +1,9 @@
-"""Find the agent of a declared volume, and keep the record of that agent.
+"""Find and record which agent holds each volume that a job declares.
 
 The cell state omits unreachable agents, so it cannot prove that a volume does not exist. The
-scheduler therefore stores the chosen agent before it sends the claim that creates a volume. From
-then on it uses no other agent, unless the master rejects that very claim or the record is dropped.
+scheduler therefore stores the chosen agent before it sends the claim that creates a volume. The
+scheduler then uses no other agent for the volume, unless the master rejects that first claim or the
+record is dropped.
 """
 
 from __future__ import annotations
@@ -21,12 +22,16 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources.reservation_keys import role_of, stack_of
 
-# A record can change without any change of the cell state, so waiting jobs look again this often.
+# How often jobs that wait for a volume check again. A volume's record can change without a cell
+# state update to wake them.
 RECHECK_S: Final = 5.0
 
 
 class Site(NamedTuple):
-    """The agent of a volume, or why no agent will do. With neither, the volume is new."""
+    """The agent that holds a volume, or the `problem` that prevents using the volume.
+
+    If neither field is set, the volume does not exist yet.
+    """
 
     agent: CellAgent | None = None
     problem: str = ""
@@ -93,7 +98,7 @@ def _way_out(location: Location) -> str:
 
 
 def job_of(s: State, location: Location) -> Job | None:
-    """Return the job that used a volume last, unless it was deleted."""
+    """Return the job that last used a volume, or None if that job was deleted."""
     job = s.jobs.get(location.job)
     return job if job is not None and job.id == location.job_id else None
 
@@ -105,7 +110,7 @@ def user_of(s: State, location: Location) -> Attempt | None:
 
 
 def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None:
-    """Record the agent of a declared volume, in the same write as the attempt that claims it."""
+    """Record which agent holds a volume, in the same registry write as the attempt."""
     version, volume, is_new = job.version_of(attempt), provision.volume, provision.is_new
     [key] = volume.names()
     location = _location(job, attempt, role_of(key))
@@ -120,7 +125,7 @@ def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None
 
 
 def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
-    """Forget a new volume's agent if the master rejected the only claim that could create it."""
+    """Forget a new volume's agent if the master rejected the first launch to create the volume."""
     location = _recorded(s, job, attempt)
     if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
         s.volumes.erase(s.journal, location)
@@ -138,7 +143,7 @@ def on_ran(s: State, job: Job, attempt: Attempt) -> None:
     """Record that an attempt's volume may hold data.
 
     Volumes that were created by hand are recorded too, in case a job declares them later while
-    their agent is away.
+    their agent is unreachable.
     """
     version = job.version_of(attempt)
     if version.spec.task.volume is None or job.type == SYSTEM:

@@ -1,4 +1,4 @@
-"""Translate the dialects of cron expressions and time zones into the forms that are stored."""
+"""Normalize the variants of cron expressions and time zone names for storage."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _ALIASES: Final = {"@midnight": "@daily", "@annually": "@yearly"}
 
 
 def cron(value: object) -> object:
-    """Convert `@midnight`, `?`, `Monday` and ranges that wrap around, such as `SAT-SUN`."""
+    """Normalize cron syntax such as `@midnight`, `?`, `Monday` and the wrapping range `SAT-SUN`."""
     if not isinstance(value, str):
         return value
     if (alias := value.strip().lower()).startswith("@"):
@@ -83,7 +83,7 @@ def _number(field: CronField, word: str) -> int | None:
 
 
 def time_zone(value: object) -> object:
-    """Correct the case of a time zone, and spaces in its name."""
+    """Normalize a time zone name, such as "america/new york" to "America/New_York"."""
     if not isinstance(value, str):
         return value
     # Try the exact name first, because listing all zones reads hundreds of files.

@@ -1,4 +1,4 @@
-"""`expand_variables`: the use of `$PORT` and the like where no shell would expand it."""
+"""The `expand_variables` option, which expands references such as `$PORT` without a shell."""
 
 from __future__ import annotations
 
@@ -36,22 +36,22 @@ def check(job: Mapping[str, Any], task: TaskSpec) -> None:
 
 
 def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:
-    """Yield warnings about variables that a job without `expand_variables` passes on as text."""
+    """Yield warnings about `$NAME` references that stay literal without `expand_variables`."""
     known = () if "expand_variables" in job else _names(job, task)
     for where, text in _texts(job):
         found = [name for name in Template(text).get_identifiers() if name in known]
-        # Text with spaces is probably a script for a shell.
+        # Text with spaces is probably a shell script, whose shell will expand the variable.
         if found and len(text.split()) == 1:
             yield f"{where}: {text!r}: ${found[0]} stays as text without expand_variables = true"
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:
-    """Expand a text that has passed `check`."""
+    """Substitute variables in a string that `check` has validated."""
     return Template(text).substitute(values)
 
 
 def expand_commands(info: TaskInfo, values: Mapping[str, str]) -> None:
-    """Expand a task's list commands, and the variables of its steps and sidecars."""
+    """Expand variables in a task's argument lists, and in the `env` of its steps and sidecars."""
     _expand_words(info.command, values)
     _expand_words(info.health_check.command, values)
     for process in (*info.setup, *info.sidecars):
@@ -75,7 +75,7 @@ def _names(job: Mapping[str, Any], task: TaskSpec) -> set[str]:
 
 
 def _texts(job: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield each field and text of a valid job that expansion applies to."""
+    """Yield the field name and value of each string in a valid job that may contain variables."""
     tables = {"": job, "health.": job.get("health", {})}
     for key in ("setup", "sidecars"):
         tables |= {f"{key}[{n}].": each for n, each in enumerate(job.get(key, ()))}

@@ -37,7 +37,7 @@ class FileEntry(NamedTuple):
 class Files(NamedTuple):
     """The uploaded files of a task.
 
-    Local paths are omitted, so that moving files restarts nothing.
+    Local paths are omitted, so that moving the local files does not restart the tasks.
     """
 
     digest: str
@@ -45,7 +45,10 @@ class Files(NamedTuple):
     has_relative_paths: bool
 
     def add_to(self, info: TaskInfo) -> None:
-        """Make a task fetch and mount the files. They replace fetched files of the same name."""
+        """Make a task fetch and mount the uploaded files.
+
+        An uploaded file replaces a file of the same name from the task's other URIs.
+        """
         info.command.uris.append(tasks.uri(UPLOAD_PREFIX + self.digest, cache=True))
         for path in self.mounts:
             source = str(member_of(path))
@@ -53,7 +56,7 @@ class Files(NamedTuple):
 
 
 def start_in_sandbox(info: TaskInfo) -> None:
-    """Make the sandbox the working directory in a task's image, unless the job names another."""
+    """Set a container's working directory to the sandbox, unless the job sets `workdir`."""
     parameters = info.container.docker.parameters
     if all(each.key not in ("workdir", "w") for each in parameters):
         parameters.add(key="workdir", value=_SANDBOX_IN_IMAGE)
@@ -70,7 +73,10 @@ def path_of(member: str) -> str:
 
 
 def parse_files(job: Mapping[str, Any]) -> Files | None:
-    """Read the files of a job with valid `mounts`. The digest is empty until they are packed."""
+    """Parse a job's `files`. The job's `mounts` must already be validated.
+
+    The digest is empty until the files are packed.
+    """
     if not (entries := parse_entries(job)):
         fields.refuse(job, (DIGEST_FIELD,), "applies only with files")
         return None
@@ -104,7 +110,7 @@ def _entry(job: Mapping[str, Any], where: str, value: object) -> FileEntry:
 
 
 def _default_path(where: str, source: str) -> str:
-    """Return a source's default path, which is its base name or the part after `/./`."""
+    """Return a source's default path in the task: its base name, or the part after `/./`."""
     _, marker, rest = f"{source}/".partition("/./")
     name = PurePosixPath(rest.lstrip("/") if marker else PurePosixPath(source).name)
     if ".." in name.parts:

@@ -7,15 +7,16 @@ from typing import Final, NamedTuple
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 
-# Limits a gang's size, because all members are claimed in one round, which blocks API requests.
+# Limits a gang's size, because all members are placed in one scheduling round, which blocks API
+# requests.
 MAX_MEMBERS: Final = 1024
 
 
 class Gang(NamedTuple):
     """The options of a gang. `per_agent` is 0 for no limit.
 
-    `same` and `prefer_same` name an attribute for which the members' agents must or should have
-    one value. At most one of the two is set.
+    `same` and `prefer_same` name an agent attribute, such as a rack. All members must (`same`) or
+    should (`prefer_same`) run on agents with the same value. At most one of the two is set.
     """
 
     per_agent: int

@@ -58,14 +58,15 @@ _MEANINGS: Final = {
     for word in words.split()
 }
 _AMOUNT_EXAMPLES: Final = {"cpus": "cpus = 0.5", "mem": 'mem = "256MB"', "gpus": "gpus = 1"}
-# Numbers without a unit beyond these bounds were probably meant as GB or as bytes.
+# A size without a unit is in MB. A value below this range was probably meant as GB, and a value
+# above it as bytes.
 _MIN_PLAIN_MB: Final = 10
 _MAX_PLAIN_MB: Final = 2**24
 _UNKNOWN: Final = "is not a known field"
 
 
 class Definition(NamedTuple):
-    """A valid definition in its clean form, and warnings about its conversion to that form."""
+    """A validated and normalized job definition, with warnings from the normalization."""
 
     document: dict[str, Any]
     spec: JobSpec
@@ -73,7 +74,7 @@ class Definition(NamedTuple):
 
 
 def read(given: object) -> Definition:
-    """Validate a definition as people type it. Raises InvalidValue naming the field."""
+    """Normalize and validate a user's job definition. Raises InvalidValue naming the field."""
     document, warnings = spellings.clean(given)
     try:
         return Definition(document, parse_job(document), warnings)
@@ -97,7 +98,7 @@ def _reason(error: InvalidValue) -> str:
 
 
 def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
-    """Return warnings about valid values that probably do not mean what their author meant."""
+    """Return warnings about values that are valid but probably mistakes."""
     return [
         *_sizes(document),
         *rounding_notes(job_fields.resources(document)),

@@ -1,4 +1,4 @@
-"""A whole job definition: its task, its count and its policies."""
+"""A whole job definition: its task, its instance count and its policies."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ _UPDATE_FIELDS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class UpdatePolicy:
-    """The `update` table."""
+    """The rolling update settings from a job's `update` table."""
 
     surge: int
     unavailable: int
@@ -77,7 +77,10 @@ class UpdatePolicy:
 
 @dataclass(frozen=True, slots=True)
 class JobSpec:
-    """A valid job. `replace_after_s` is infinite for "never", and `pausable` None if unset."""
+    """A validated job definition.
+
+    `replace_after_s` is infinite for "never". `pausable` is None if the job does not set it.
+    """
 
     name: str
     type: str
@@ -100,7 +103,7 @@ class JobSpec:
     priority: int
     preemptible: bool
     pausable: bool | None
-    # If empty, the image's STOPSIGNAL is used, or SIGTERM without one.
+    # If empty, the image's STOPSIGNAL is used. Without a STOPSIGNAL, the default is SIGTERM.
     kill_signal: str = ""
     timeout_notice: Notice | None = None
     wait_for_dependents: bool = False
@@ -117,16 +120,16 @@ class JobSpec:
 
     @property
     def hard_limit_s(self) -> float | None:
-        """When the agent sends SIGKILL to a task that has not exited after its `timeout`."""
+        """The run time after which the agent sends SIGKILL: `timeout` plus the grace period."""
         return None if self.timeout_s is None else self.timeout_s + self.kill_grace_s
 
     @property
     def retry_policy(self) -> RetryPolicy:
-        """The rules for repeating a batch task."""
+        """The rules for retrying a batch task."""
         return RetryPolicy(self.retries, restartable=self.replace_after_s < math.inf)
 
     def retry_after(self, status: TaskStatus, failures: int, *, ran: bool) -> Retry | None:
-        """Return how to repeat an ended batch task, or None if its index has ended."""
+        """Return how to retry an ended batch task, or None if the task must not be retried."""
         retry = self.retry_policy.after(status, failures, ran=ran)
         was_interrupted = not (is_fault(status) or is_overdue(status))
         if was_interrupted and not (self.rerun or never_arrived(status, ran=ran)):

@@ -24,19 +24,20 @@ _TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "30
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """One entry of `ports`. A number is 0 if it is not set."""
+    """One entry of a job's `ports`. The port numbers are 0 if they are not set."""
 
     name: str
     host: int
     container: int
     protocol: str
-    # Only discovery reads `service` and `labels`, so changing them restarts nothing.
+    # Only service discovery reads `service` and `labels`. They are excluded from equality, so that
+    # changing them does not restart tasks.
     service: int = field(compare=False)
     labels: Mapping[str, str] = field(compare=False)
 
     @property
     def protocols(self) -> list[str]:
-        """The one or two protocols."""
+        """The port's protocols: "tcp", "udp" or both."""
         return self.protocol.split(",")
 
     @property
@@ -46,7 +47,7 @@ class Port:
 
 
 class Health(NamedTuple):
-    """A health check, and the position in `ports` of the port to fill in, if it uses one."""
+    """A health check. `port` is the index in the job's `ports` of the port to probe, if any."""
 
     check: HealthCheck
     port: int | None

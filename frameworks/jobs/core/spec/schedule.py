@@ -1,4 +1,4 @@
-"""Schedules, and the nominal times that they yield. Times are Unix seconds."""
+"""Cron and interval schedules, and the times at which they are due. Times are Unix seconds."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ _ALIASES: Final = {
     "@monthly": "0 0 1 * *",
     "@yearly": "0 0 1 1 *",
 }
-# Bounds the work of one round after a long outage.
+# The most missed cron times to count at once, which keeps the scheduler responsive after an outage.
 _MAX_CRON_STEPS: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Cron:
-    """The times of a cron expression."""
+    """A schedule that is defined by a cron expression."""
 
     expression: str
     zone: ZoneInfo
@@ -39,7 +39,7 @@ class Cron:
         return f"{self.expression} ({self.zone})"
 
     def next_s(self, after_s: float, applied_s: float) -> float | None:
-        """Return the first time after `after_s`, if there is one."""
+        """Return the first scheduled time after `after_s`, if there is one."""
         return next(self._times(after_s), None)
 
     def due(self, after_s: float, until_s: float, applied_s: float) -> tuple[int, float]:
@@ -53,7 +53,7 @@ class Cron:
 
     def _times(self, after_s: float) -> Iterator[float]:
         for each in CronSim(self.expression, datetime.fromtimestamp(after_s, self.zone)):
-            # Around a daylight saving change, a time can repeat or lie before the start.
+            # Around a daylight saving change, a time can repeat or lie before `after_s`.
             if each.timestamp() > after_s:
                 after_s = each.timestamp()
                 yield after_s
@@ -61,7 +61,7 @@ class Cron:
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """Equally spaced times, in whole seconds so that rounding cannot repeat one."""
+    """A fixed-interval schedule. It uses whole seconds, so that rounding cannot repeat a run."""
 
     every_s: int
     start_s: int | None

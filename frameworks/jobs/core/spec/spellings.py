@@ -1,9 +1,10 @@
-"""Convert the forms that people type into the ones that `parse_job` reads and the master stores.
+"""Normalize the values in a job definition before `parse_job` reads and the master stores them.
 
     clean({"instances": "4", "timeout": "30min"})  # {"instances": 4, "timeout": "30m"}
 
-Stored definitions therefore stay readable for earlier releases. A value that is already clean, or
-that has no clear meaning, is returned as it is, and `parse_job` then accepts or refuses it.
+Only normalized values are stored, so earlier mesos-py releases can still read stored definitions. A
+value that is already normalized, or that has no clear meaning, is returned as it is, and
+`parse_job` then accepts or refuses it.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ def _text(value: object) -> object:
 
 def _pattern(value: object) -> object:
     if isinstance(value, float):
-        # Agents show numeric attributes in their shortest form.
+        # Use the shortest form, such as "2" for 2.0, to match how agent attributes are formatted.
         return f"{value:.15g}"
     return _text(value) if isinstance(value, bool) else value
 
@@ -137,7 +138,7 @@ def _duration_or_never(value: object) -> object:
 
 
 def _table(rules: Mapping[str, _Rule]) -> _Rule:
-    """Return the rule for a table with fixed keys."""
+    """Return a converter for a table, which applies the function in `rules` for each key."""
 
     def convert(value: object) -> object:
         if not isinstance(value, dict):
@@ -148,7 +149,10 @@ def _table(rules: Mapping[str, _Rule]) -> _Rule:
 
 
 def _entries(rule: _Rule, *, dotted: bool = True) -> _Rule:
-    """Return the rule for a table with free keys. With `dotted`, keys may contain dots."""
+    """Return a converter that applies `rule` to every value of a table with arbitrary keys.
+
+    With `dotted`, keys may contain dots.
+    """
 
     def convert(value: object) -> object:
         if not isinstance(value, dict):
@@ -161,7 +165,7 @@ def _entries(rule: _Rule, *, dotted: bool = True) -> _Rule:
 
 
 def _flattened(table: dict[str, Any]) -> list[tuple[str, object]]:
-    """Undo TOML's reading of an unquoted key such as `traefik.enable` as nested tables."""
+    """Flatten nested tables to dotted keys, because TOML nests an unquoted `traefik.enable`."""
     pairs: list[tuple[str, object]] = []
     for key, value in table.items():
         if isinstance(value, dict) and value:
@@ -181,7 +185,7 @@ def _each(rule: _Rule) -> _Rule:
 
 
 def _listed(rule: _Rule = lambda value: value) -> _Rule:
-    """Return the rule for a list, which may be written as its only entry."""
+    """Return a converter for a list, which also accepts a single entry without brackets."""
     return lambda value: _each(rule)([value] if isinstance(value, str | dict) and value else value)
 
 
@@ -240,7 +244,7 @@ _JOB: Final = _table(
 
 
 def clean(document: object) -> tuple[Any, list[str]]:
-    """Return the clean form of a definition, and warnings about what that form cannot keep.
+    """Return a normalized job definition, and warnings about percentages that became counts.
 
     Raises InvalidValue for a percentage that cannot be converted.
     """
@@ -266,7 +270,7 @@ def _resolve_percentages(job: dict[str, Any], update: dict[str, Any]) -> list[st
         if (share := Fraction(found[1]) / 100) > 1:
             raise InvalidValue(f"update.{key}", given, "must be at most 100%")
         exact = share * max(1, int(instances))
-        # Without a surge, an update needs one unavailable instance to make progress.
+        # If `surge` is 0, an update needs one unavailable instance to make progress.
         rounds_up = key != "unavailable" or (exact < 1 and not _has_surge(job, update))
         update[key] = math.ceil(exact) if rounds_up else math.floor(exact)
         warnings.append(

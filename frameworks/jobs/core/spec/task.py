@@ -37,7 +37,7 @@ _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIM
 
 @dataclass(frozen=True)
 class TaskSpec:
-    """What an instance runs, and where it may run. Do not modify its messages."""
+    """What an instance runs, and where it may run. Do not modify the protobuf fields."""
 
     command: str | tuple[str, ...] | None
     size: Resources
@@ -60,7 +60,7 @@ class TaskSpec:
     gang: Gang | None
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
-    # Not compared, because a new signal is no reason to restart tasks.
+    # Excluded from equality, so that changing the preemption signal does not restart tasks.
     has_preemption_signal: bool = field(compare=False)
 
     @cached_property
@@ -83,19 +83,22 @@ class TaskSpec:
 
     @property
     def starts_in_sandbox(self) -> bool:
-        """Whether the job has an image, a command of its own and files in the sandbox."""
+        """Whether the container's working directory should be the sandbox.
+
+        This is true if the job has an image, its own command, and files in the sandbox.
+        """
         has_files = any(each.path and each.path[0] != "/" for each in self.templates)
         has_files |= self.files is not None and self.files.has_relative_paths
         return has_files and self.command is not None and has_image(self.container)
 
     @property
     def fixed_ports(self) -> set[int]:
-        """The host ports that the job names."""
+        """The host ports that the job requests by number."""
         return {port.host for port in self.ports if port.host}
 
     @property
     def uploads(self) -> list[str]:
-        """The digests of the uploads among the URIs, and of the files."""
+        """The digests of all uploads that the task uses, through its URIs or `files`."""
         values = (each.value for each in self.uris if each.value.startswith(UPLOAD_PREFIX))
         digests = [value.removeprefix(UPLOAD_PREFIX) for value in values]
         return [*digests, self.files.digest] if self.files else digests
@@ -142,7 +145,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
 
 
 def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> dict[str, str]:
-    """Validate variables, and refuse those that the scheduler would overwrite."""
+    """Validate environment variables, and reject names that the scheduler would overwrite."""
     env = job_fields.variables(where, value)
     for name in (*_OWN_VARIABLES, *(port.variable for port in ports)):
         if name in env:

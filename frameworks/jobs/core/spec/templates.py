@@ -38,12 +38,12 @@ class Template(NamedTuple):
 
     @property
     def is_fixed(self) -> bool:
-        """Whether a running task keeps its first output, whatever changes."""
+        """Whether the template is rendered only at launch, and never updated for a running task."""
         return bool(self.variable) and self.on_change == NONE
 
 
 def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple[Template, ...]:
-    """Read the templates from a job's table. `variables` are those that other fields set."""
+    """Parse a job's `templates`. `variables` names the environment variables already in use."""
     listed = fields.array("templates", job.get("templates", []), MAX_TEMPLATES)
     size = sum(len(str(each.get("text", ""))) for each in listed if isinstance(each, dict))
     if size > MAX_TEXT_BYTES:
@@ -64,7 +64,7 @@ def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple
 
 
 def analyze(job: Mapping[str, Any], templates: Sequence[Template]) -> list[References]:
-    """Parse the texts of a submitted job's templates. Raises InvalidValue with the line.
+    """Return what each of a job's templates refers to. Raises InvalidValue with the line number.
 
     Parsing is slow, so stored jobs keep the result in `Version.template_jobs` instead.
     """
@@ -141,7 +141,7 @@ def _on_change(where: str, given: Mapping[str, Any], *, is_batch: bool) -> str:
 
 @lru_cache(maxsize=MAX_TEMPLATES)
 def _references(where: str, name: str, text: str) -> References:
-    # Importing Jinja takes time that commands without templates should not spend.
+    # Import Jinja lazily, so that commands without templates start faster.
     from jinja2 import TemplateSyntaxError
 
     from mesos_py.model.template_language import references_of

@@ -16,12 +16,12 @@ from mesos_py.resources.scalars import to_milli
 INDEX: Final = "{index}"
 # The most volumes that the scheduler records for one owner.
 MAX_VOLUMES: Final = 2000
-# Takes the place of the default role "*", for which no disk can be reserved.
+# Jobs that create volumes use this role instead of "*", because disk cannot be reserved for "*".
 DEFAULT_ROLE: Final = "volumes"
 
 
 class Volume(NamedTuple):
-    """A persistent volume. An empty `path` means the one that it was created with.
+    """A persistent volume. If `path` is empty, the volume keeps its original mount path.
 
     A volume with a size is *declared*: the job creates it, and grows it to that size.
     """

@@ -9,7 +9,7 @@ K = TypeVar("K")
 
 
 class Budget(Generic[K]):
-    """Storage charges in bytes, grouped by owner and ordered from oldest to newest."""
+    """The storage bytes charged for each key, grouped by owner and ordered oldest first."""
 
     def __init__(self) -> None:
         self.total = 0
@@ -21,7 +21,7 @@ class Budget(Generic[K]):
         return key in self._owners
 
     def add(self, owner: str, key: K, size: int) -> None:
-        """Charge an owner for a key, in place of any earlier charge for that key."""
+        """Charge `size` bytes to an owner for a key, replacing any earlier charge for the key."""
         self.discard(key)
         self._owners[key] = owner
         self._charges.setdefault(owner, OrderedDict())[key] = size
@@ -39,5 +39,5 @@ class Budget(Generic[K]):
             del self._charges[owner], self.by_owner[owner]
 
     def oldest(self, owner: str | None = None) -> K:
-        """Return the oldest key of an owner, by default of the owner with the largest total."""
+        """Return an owner's oldest key. `owner` defaults to the owner that uses the most bytes."""
         return next(iter(self._charges[owner or self.by_owner.most_common(1)[0][0]]))

@@ -1,4 +1,4 @@
-"""The framework of one account, and its subscription."""
+"""The framework that runs the jobs of one `Account`, and its subscription to the master."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CAPABILITIES: Final = (
 
 @dataclass(eq=False)
 class Link:
-    """The state of one subscription, which is discarded when the stream closes."""
+    """The state of a framework's subscription to the master, discarded when the stream closes."""
 
     stream: int
     session: SchedulerSession
@@ -37,7 +37,7 @@ class Link:
     opened_s: float
     # When all tasks were last reconciled.
     reconciled_s: float = -math.inf
-    # None unless the cell is watched and its snapshot has arrived.
+    # The agents' free resources. None unless the cell state is being watched and has arrived.
     room: Room | None = None
 
 
@@ -50,39 +50,41 @@ class Vacancy(NamedTuple):
 
 @dataclass(eq=False)
 class Framework:
-    """The framework that runs the jobs of one account."""
+    """The framework that runs all jobs with the same owner, role, user and GPU use."""
 
     id: str
     account: Account
-    # Whether the framework takes no more jobs. Its record stays until it is gone from the cluster.
+    # Whether the framework takes no more jobs. The record is kept until the master has removed the
+    # framework.
     retired: bool = False
     link: Link | None = None
-    # Why the master refuses the subscription or the watch.
+    # Why the master rejects the subscription or the WATCH_CELL call, or "".
     problem: str = ""
     # The job of each attempt, by task ID.
     tasks: dict[str, Job] = field(default_factory=dict)
-    # Both map task IDs to agent IDs. Stale tasks are killed if they return. Orphans are running
-    # tasks that have no record.
+    # Both map task IDs to agent IDs. `stale` holds abandoned tasks, which are killed if they
+    # return. `orphans` holds running tasks that the scheduler has no record of.
     stale: dict[str, str] = field(default_factory=dict)
     orphans: dict[str, str] = field(default_factory=dict)
     # The jobs that watch the cell state. True wakes the job on any change, and False only when its
     # instances may fit.
     watchers: dict[Job, bool] = field(default_factory=dict)
-    # Jobs that wait because too many commits are open.
+    # Jobs that wait because too many commits await the master's reply.
     queued: dict[Job, None] = field(default_factory=dict)
-    # The vacancies of restarting instances, by job and index.
+    # The agents that are reserved for restarting service instances, by job and index.
     vacancies: dict[tuple[Job, int], Vacancy] = field(default_factory=dict)
     watch_until_s: float = -math.inf
-    # The earliest times at which to wake the watchers and to declare needs again.
+    # Rate limits: the earliest times to wake `watchers` again and to resend the `Need`s.
     wake_s: float = -math.inf
     declare_s: float = -math.inf
-    # The earliest time at which to declare needs after a commit.
+    # The earliest time to resend the `Need`s after a commit, which may be before `declare_s`.
     prompt_declare_s: float = -math.inf
-    # When to adapt the needs that name agents to a new cell state, or infinity if there are none.
+    # When to update the `Need`s that list specific agents, or infinity if there are none.
     review_s: float = math.inf
-    # The jobs whose needs cover only some of their waiting instances.
+    # The jobs whose declared `Need`s cover only some of their waiting instances.
     partly_declared: set[Job] = field(default_factory=set)
-    # A need from the front of each line of submissions, which also describes the rest of the line.
+    # For each queue of similar submissions, the `Need` of one of the first jobs. That `Need` is the
+    # template for declaring the rest of the queue.
     backlogs: dict[Hashable, Need] = field(default_factory=dict)
 
     @property
@@ -96,22 +98,22 @@ class Framework:
         return {} if room is None else room.view.outlook.ready.get(job.name, {})
 
     def is_blocked(self, job: Job) -> bool:
-        """Return whether the master would reject the job's claims beyond its bookings."""
+        """Return whether the master would reject launches outside the job's booked resources."""
         room = self.room
         is_listed = room is not None and job.name in room.view.outlook.blocked
         return is_listed and job not in self.partly_declared
 
     def active_watchers(self) -> list[Job]:
-        """Return the watchers, except for those that only wait for the master to book resources."""
+        """Return the jobs in `watchers`, except jobs that wait for the master to book resources."""
         watchers = self.watchers.items()
         return [j for j, always in watchers if always or not self.is_blocked(j) or self.booked(j)]
 
     def kept_agents(self, now_s: float) -> dict[str, Job]:
-        """Map the ID of each agent with a vacancy to the job that the vacancy is reserved for."""
+        """Map the ID of each agent that is reserved for a restarting instance to that job."""
         return {v.agent_id: job for (job, _), v in self.vacancies.items() if now_s < v.until_s}
 
     def connect(self, stream: int, instance: str, clock: Clock) -> Link:
-        """Start a subscription without offers."""
+        """Start a subscription to the master that receives no resource offers."""
         owner, role, user, gpus = self.account
         info = FrameworkInfo(
             name=f"jobs of {owner or user}" + (" with GPUs" if gpus else ""),

@@ -15,12 +15,12 @@ from mesos_py.resources import ranges
 
 
 def span(start: int, stop: int) -> int:
-    """Return the set of `range(start, stop)`."""
+    """Return the bit set of the indices in `range(start, stop)`."""
     return (1 << stop) - (1 << start) if start < stop else 0
 
 
 def of_ranges(pairs: Iterable[Sequence[int]]) -> int:
-    """Return the set of some inclusive ranges."""
+    """Return the bit set of the indices in the given inclusive ranges."""
     bits = 0
     for low, high in pairs:
         bits |= span(low, high + 1)
@@ -28,7 +28,7 @@ def of_ranges(pairs: Iterable[Sequence[int]]) -> int:
 
 
 def of(indices: Iterable[int]) -> int:
-    """Return the set of some indices."""
+    """Return the bit set of the given indices."""
     return of_ranges(ranges_in(sorted(indices)))
 
 
@@ -50,7 +50,7 @@ def has(bits: int, index: int) -> bool:
 
 
 def pack(bits: int) -> str:
-    """Encode a set for a record. The empty set is an empty string."""
+    """Encode a bit set as compressed text for storage. The empty set is an empty string."""
     data = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
     return b64encode(zlib.compress(data)).decode() if bits else ""
 

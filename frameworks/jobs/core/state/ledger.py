@@ -1,4 +1,4 @@
-"""All submissions, active and ended, with their indexes and budgets."""
+"""The store of active and ended submissions, with lookup tables and storage accounting."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from mesos_py.model.job_credentials import credential_key
 MAX_ACTIVE_BYTES: Final = 256 * 1024 * 1024
 MAX_OWNER_ACTIVE_BYTES: Final = 64 * 1024 * 1024
 MAX_HISTORY_BYTES: Final = 64 * 1024 * 1024
-# What an active submission is charged for the future result of each index.
+# The storage that an active submission reserves for the future result of each index.
 RESULT_BYTES: Final = 256
 _NEXT_KEY: Final = f"{store.SUBMISSIONS}next"
 _RECORD: Final = f"{store.SUBMISSIONS}record/"
@@ -30,7 +30,10 @@ def _key(number: int, index: int | None = None) -> str:
 
 
 def charge_for(submission: Submission, version: Version) -> int:
-    """Return the bytes charged for an active submission, without its shared files."""
+    """Return the bytes that an active submission counts against the storage limits.
+
+    Files that submissions share are counted separately.
+    """
     stored = len(store.encode(submission)) + len(store.encode(version))
     return max(store.MIN_JOB_BYTES, stored + RESULT_BYTES * submission.count)
 
@@ -45,9 +48,9 @@ class Ledger:
     """The submissions by number, in ascending order.
 
     Attributes:
-        active: The charges for active submissions by number, and for shared files by key.
-        history: The charges for ended submissions.
-        waiters: The jobs that wait for a number and an index, or None for the whole submission.
+        active: The storage used by active submissions by number, and by shared files by key.
+        history: The storage used by ended submissions.
+        waiters: The dependent jobs, by awaited (number, index). An index of None means all.
     """
 
     def __init__(
@@ -72,7 +75,7 @@ class Ledger:
                 self.recharge(each)
 
     def job_of(self, submission: Submission) -> Job | None:
-        """Return a submission's job, unless that has been deleted."""
+        """Return a submission's job, or None if the job has been deleted."""
         job = self._jobs.get(submission.job)
         return job if job is not None and job.id == submission.job_id else None
 
@@ -83,7 +86,7 @@ class Ledger:
         return found if found is not None and number < found.number + found.count else None
 
     def made_by(self, owner: str | None, request_id: str) -> Submission | None:
-        """Return the submission that an earlier request made."""
+        """Return the submission that the owner created with this request ID, if any."""
         return self._requests.get((owner, request_id))
 
     def take_waiters(self, submission: Submission) -> dict[Job, None]:
@@ -92,7 +95,7 @@ class Ledger:
         return {j: None for i in indices for j in self.waiters.pop((submission.number, i), ())}
 
     def add(self, submission: Submission, job: Job) -> None:
-        """Add the submission with the next number."""
+        """Add a submission, whose number must be `next_number`."""
         self.all[submission.number] = submission
         self._numbers.append(submission.number)
         if submission.request_id:
@@ -116,7 +119,7 @@ class Ledger:
         self.touch(submission)
 
     def set_token(self, submission: Submission, token: str) -> None:
-        """Replace the token of a submission's tasks, and the record that the master checks."""
+        """Replace the access token of a submission's tasks, and the stored credential record."""
         if submission.token:
             self._journal.put(credential_key(submission.token), None)
         if token:
@@ -126,9 +129,10 @@ class Ledger:
         self.save(submission)
 
     def recharge(self, submission: Submission) -> None:
-        """Charge a submission to the active budget, or to the history budget if it has ended.
+        """Recount a submission's storage in `active`, or in `history` if it has ended.
 
-        For an ended submission, seal the journal first, because the charge uses the stored sizes.
+        For an ended submission, call `Journal.seal` first, because the charge uses the stored
+        sizes.
         """
         number, job = submission.number, self.job_of(submission)
         submission.size = self._journal.size_of(_key(number)) or len(store.encode(submission))

@@ -1,4 +1,4 @@
-"""Ordered lines of waiting jobs, of which only the first few are at the front."""
+"""Sorted queues ("lines") of waiting jobs. The first few jobs of a queue are its "front"."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from frameworks.jobs.core.state.records import Job
 
 
 class Place(NamedTuple):
-    """A job's line, its sort key, and how many tasks it wants."""
+    """A job's queue entry: the queue's key, the job's sort key, and its number of waiting tasks."""
 
     line: Hashable
     order: tuple[int, int]
@@ -36,7 +36,7 @@ class Lines:
         return bisect.bisect_left(line, place.order, key=lambda job: self._places[job].order)
 
     def enter(self, job: Job, place: Place) -> bool:
-        """Add a job to a line or update its position. Return whether the job is at the front."""
+        """Add a job to a queue or reposition it. Return whether it is among the first `width`."""
         if (old := self._places.get(job)) is not None and old[:2] != place[:2]:
             self.leave(job)
             old = None
@@ -51,7 +51,7 @@ class Lines:
         return position < self.width
 
     def leave(self, job: Job) -> None:
-        """Take a job out of its line, if it is in one."""
+        """Remove a job from its queue, if the job is queued."""
         if (place := self._places.get(job)) is None:
             return
         line, position = self._lines[place.line], self._position(place)
@@ -63,13 +63,13 @@ class Lines:
             self._wake(line[self.width - 1])
 
     def of(self, job: Job) -> Hashable | None:
-        """Return a job's line, or None."""
+        """Return the key of a job's queue, or None."""
         return self._places[job].line if job in self._places else None
 
     def front(self, line: Hashable) -> list[Job]:
-        """Return the first jobs of a line."""
+        """Return the first `width` jobs of a queue."""
         return self._lines.get(line, [])[: self.width]
 
     def backlog(self, line: Hashable) -> int:
-        """Return the number of tasks that the jobs behind the front of a line want."""
+        """Return the number of waiting tasks in a queue, excluding the first `width` jobs."""
         return self._tasks[line]

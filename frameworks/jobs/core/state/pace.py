@@ -1,4 +1,4 @@
-"""Slow a job down while the master rejects its claims, each of which costs registry writes."""
+"""Back off while the master rejects a job's launches, because each try costs registry writes."""
 
 from __future__ import annotations
 
@@ -15,17 +15,19 @@ from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.resources import Resources
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 
-# The most claims in one commit. The limit keeps the rounds of both the scheduler and the master
-# short.
+# The most task launches in one commit, so that a commit does not block the scheduler or the master
+# for long.
 MAX_CLAIMS: Final = 100
-# This many denied jobs of a framework keep trying at full speed. A success resumes the next.
+# When the master denies launches, only this many of a framework's jobs keep retrying at full speed.
+# The other jobs back off until a successful launch wakes them.
 _FRONT_JOBS: Final = 3
 _PER_JOB_S: Final = 3.0
 _MAX_PAUSE_S: Final = 300.0
-# Pauses grow with the time for which a job has been denied, up to this factor.
+# The backoff grows by this fraction for each second that a job is denied, up to _MAX_STRETCH times.
 _STRETCH_PER_S: Final = 0.05
 _MAX_STRETCH: Final = 8.0
-# A refusal is remembered for this long, multiplied by the number of agents with refusals.
+# After a launch is rejected on an agent, the job avoids the agent for this long, multiplied by the
+# number of such agents.
 _PER_AGENT_S: Final = 0.25
 _QUOTAS: Final = (Rejection.LIMIT, Rejection.GUARANTEE)
 _OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN, Rejection.GANG)
@@ -41,19 +43,22 @@ class _Refusal(NamedTuple):
 
 @dataclass(slots=True)
 class Pace:
-    """When a job may commit next, with how many claims, and on which agents it should not try.
+    """A job's backoff after the master has rejected its launches.
 
-    `limit` is the master's latest reason for a rejection that applies to all agents, such as a
-    quota.
+    Attributes:
+        window: The most launches that the next commit may contain.
+        not_before_s: The earliest time of the next commit.
+        limit: The master's latest reason for a rejection on all agents, such as a quota.
+        refusals: The rejections that apply to a single agent, by agent ID.
     """
 
     window: int = MAX_CLAIMS
     not_before_s: float = -math.inf
     limit: str = ""
     refusals: dict[str, _Refusal] = field(default_factory=dict)
-    # Whether the latest commit ran into a limit or guarantee.
+    # Whether a role's limit or guarantee caused a rejection in the latest commit.
     over_quota: bool = False
-    # When to try once although the master reports the job as blocked, or infinity.
+    # When to make a trial launch even though the master reports the job as blocked, or infinity.
     probe_s: float = math.inf
     _fruitless: int = 0
     _denied_s: float = math.inf
@@ -65,7 +70,7 @@ class Pace:
 
     @property
     def is_held_up(self) -> bool:
-        """Whether the master accepted no commits at all, as during its recovery."""
+        """Whether the master is rejecting all commits, for example while it recovers."""
         return bool(self.limit) and not self.over_quota
 
     def on_result(
@@ -98,12 +103,18 @@ class Pace:
         self.window = max(1, result.launched) if denied else min(MAX_CLAIMS, 2 * self.window)
 
     def on_accepted(self, agent_ids: Iterable[str]) -> None:
-        """Clear the refusals of the accepting agents, and all refusals with the same message."""
+        """Forget the rejections on agents where a launch has now succeeded.
+
+        Rejections with the same message on other agents are forgotten too.
+        """
         lifted = {self.refusals[each].message for each in agent_ids if each in self.refusals}
         self.refusals = {k: each for k, each in self.refusals.items() if each.message not in lifted}
 
     def refusal(self, agent: CellAgent, now_s: float, placed: int = 0) -> str:
-        """Return why an agent refused a claim, unless that was long ago or it has more room now."""
+        """Return why a recent launch was rejected on an agent, or "" if the job may try again.
+
+        The job may try again once the rejection has expired or the agent has more free resources.
+        """
         found = self.refusals.get(agent.id)
         if found is None or placed < found.accepted or not found.free.contains(agent.free):
             return ""

@@ -1,7 +1,7 @@
-"""The records of a job.
+"""The records that make up a job's state.
 
-Constructor arguments are stored, and their times are Unix seconds. Fields with `init=False` start
-afresh after a restart, and their times are monotonic.
+Fields that are constructor arguments are stored in the registry, and their times are Unix seconds.
+Fields with `init=False` are reset by a scheduler restart, and their times are monotonic.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
 from mesos_py.security.authorization.authorizer import Authorizer
 
 ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "rolling_back")
-# The metadata of a stored field that format 5 added. The field needs a plain `default`, which is
-# not written.
+# Marks a field that was added in storage format 5. The field needs a plain `default`, and is not
+# written while it has that value.
 FORMAT_5: Final = {"format": 5}
 
 
 def task_prefix_of(name: str, job_id: str) -> str:
-    """Return the start of a job's task IDs."""
+    """Return the prefix of a job's task IDs."""
     return f"{name.replace('/', '_')}.{job_id}."
 
 
@@ -38,7 +38,8 @@ class Account(NamedTuple):
     owner: str | None
     role: str
     user: str
-    # The GPU capability applies to a whole framework, and lets all its tasks fill GPU agents.
+    # GPU jobs get a separate framework, because the GPU capability would let all tasks of a
+    # framework fill GPU agents.
     gpus: bool
 
 
@@ -53,7 +54,10 @@ class Rank(NamedTuple):
 
 
 class Read(NamedTuple):
-    """A template's use of a job's endpoints. If `is_required`, an endpoint must be ready."""
+    """A template's reference to the endpoints of `job`.
+
+    If `is_required` is true, the template needs at least one ready endpoint.
+    """
 
     template: Template
     job: str
@@ -82,22 +86,24 @@ class Version:
     stable: bool = False
     # The service port of each entry in `ports`, either from the definition or assigned.
     service_ports: list[int] = field(default_factory=list)
-    # Fields of a Marathon app that `document` cannot reproduce. They affect only /v2.
+    # Fields of a Marathon app that `document` cannot reproduce. They affect only the Marathon API.
     annotations: dict[str, Any] = field(default_factory=dict)
-    # The names in `after` that are batch jobs for a service, or services for a batch job. They are
-    # stored, so that deleting a service does not change what starts the runs of a batch job.
+    # The dependencies in `after` that only delay this job: batch jobs if this job is a service, and
+    # services if it is a batch job. The names are stored so that a deleted service is not mistaken
+    # for a parent that triggers runs.
     gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
     # For each template, the jobs that it reads, and whether each must have a ready endpoint.
     template_jobs: Sequence[dict[str, bool]] = field(default=(), metadata=FORMAT_5)
-    # The keys of the `secret_files` that have records of their own, by path.
+    # For each of the `secret_files` that is stored as a separate record, the record's key, by path.
     shared_files: dict[str, str] | None = field(default=None, metadata=FORMAT_5)
-    # The ACLs against which the owner's rights were last checked, and what they denied.
+    # The ACLs against which the owner's right to launch was last checked, and the error message if
+    # the right was denied.
     checked_by: Authorizer | None = field(default=None, init=False)
     denial: str = field(default="", init=False)
 
     @cached_property
     def spec(self) -> JobSpec:
-        """The parsed document."""
+        """The parsed job definition."""
         return parse_job(self.document)
 
     @cached_property
@@ -107,22 +113,22 @@ class Version:
 
     @property
     def payer(self) -> str:
-        """The party whose storage budget this version uses."""
+        """The owner or Unix user whose storage limit this version counts against."""
         return payer_of(self.owner, self.user)
 
     @property
     def parents(self) -> list[str]:
-        """The names in `after` whose results start the runs of a batch job."""
+        """The names of the jobs whose successful runs trigger a run of this batch job."""
         return [name for name in self.spec.after if name not in self.gates]
 
     @property
     def has_trigger(self) -> bool:
-        """Whether a schedule or parents start the runs of a batch job, and not `job apply`."""
+        """Whether runs are started by a schedule or by parent jobs, rather than by `job apply`."""
         return bool(self.spec.schedule or self.parents)
 
     @cached_property
     def reads(self) -> list[Read]:
-        """Each use of a job's endpoints by a template."""
+        """The references to jobs' endpoints in this version's templates."""
         pairs = zip(
             self.spec.task.templates if self.template_jobs else (), self.template_jobs, strict=True
         )
@@ -151,12 +157,15 @@ class Revocation:
 
 @dataclass(slots=True)
 class Rendering:
-    """The state of sending new endpoints, identified by `digest`, to an attempt's templates."""
+    """The progress of sending new endpoints to a running task, to re-render its templates.
+
+    `digest` identifies the endpoints.
+    """
 
     digest: str
     token: str
     problem: str
-    # When to send the endpoints again, and the pause that led to that time.
+    # When to resend the endpoints, and the current backoff delay.
     due_s: float = -math.inf
     pause_s: float = 0.0
 
@@ -170,9 +179,10 @@ class Drain(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Attempt:
-    """A task that may exist on an agent."""
+    """One launch of a job's instance: a task that may exist on an agent."""
 
-    # The prefix of `stopping` if the attempt was withdrawn only because of a revocation.
+    # The prefix of `stopping` if the task left service discovery only because of a preemption
+    # notice.
     REVOKED: ClassVar[str] = "Preempted: "
     # The value of `stopping` if the attempt's index is to run again.
     REQUEUED: ClassVar[str] = "requeued"
@@ -196,20 +206,21 @@ class Attempt:
     # The latest health check result, or None before the first. Always True without a health check.
     healthy: bool | None = None
     was_ready: bool = False
-    # Whether the task has been ready for `stable_for`.
+    # Whether the task has been ready for the job's `stable_for` period.
     proven: bool = False
     # Why the scheduler is stopping the task, or "" if it is not.
     stopping: str = ""
     # Whether the agent has begun to kill the task.
     dying: bool = False
     lost_s: float = 0.0
-    # The service for which release 0.3.0 was killing this batch task at the time of an upgrade.
+    # The service for which this batch task is being evicted. Only release 0.3.0 set this field,
+    # which matters if an upgrade interrupts the eviction.
     evicted: str = ""
-    # When the task's `timeout` would end without pauses.
+    # The Unix time at which the task's `timeout` expires if the task is never paused.
     deadline_s: float | None = None
     # Whether the task must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
-    # What the task has given as the reason for its failure.
+    # The failure message that was set for the task through the submission's "note" action.
     note: str = field(default="", metadata=FORMAT_5)
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
@@ -227,11 +238,11 @@ class Attempt:
     # The latest TaskState that the master or agent reported.
     reported: int | None = field(default=None, init=False)
     ready_since_s: float = field(default=math.inf, init=False)
-    # The round in which the task was removed from discovery, and the end of its drain time.
+    # The scheduling round in which the task left service discovery, and the time to kill the task.
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)
     kill_sent: bool = field(default=False, init=False)
-    # The limit on the task's grace period that a stop request has set.
+    # The maximum kill grace period, if a stop request has set one.
     max_grace_s: float = field(default=math.inf, init=False)
     revocation: Revocation | None = field(default=None, init=False)
     # The drain of the task's agent, and whether half of the time to its deadline has passed.
@@ -266,7 +277,7 @@ class Attempt:
 
 @dataclass(eq=False, slots=True)
 class Retry:
-    """An index that waits for another attempt."""
+    """An instance that is waiting to be launched again."""
 
     run: int
     revision: int
@@ -286,7 +297,10 @@ class Retry:
 
 @dataclass(eq=False, slots=True)
 class Run:
-    """A run of a batch job. An index that is not `fresh` and has no attempt or retry has ended."""
+    """A run of a batch job.
+
+    Each index awaits its first launch (see `fresh`), has an `Attempt`, has a `Retry`, or has ended.
+    """
 
     number: int
     version: int
@@ -303,18 +317,21 @@ class Run:
     # The failed indices as inclusive ranges. If there are too many, the rest are in `unlisted`.
     failed_indices: list[list[int]] = field(default_factory=list)
     message: str = ""
-    # The number of missed or skipped times that this record stands for.
+    # The number of missed or skipped scheduled times that this record represents. 0 for a real run.
     times: int = 0
     # For a gang: the `Verdict` to apply once all members have ended, and the index that caused it.
     verdict: str = ""
     culprit: int = 0
-    # The gang's earlier attempts, how many of them used a retry, and the end of its backoff.
+    # For a gang: the number of restarts, how many of them counted against `retries`, and when the
+    # current backoff ends.
     restarts: int = 0
     failures: int = 0
     not_before_s: float = 0.0
-    # Whether the run waits for its parents to succeed, although `after` did not trigger the run.
+    # Whether the run must wait until its parent jobs have succeeded, even though the parents did
+    # not trigger the run. This can apply to a run from `job start`, for example.
     needs_parents: bool = field(default=False, metadata=FORMAT_5)
-    # Whether the run is for a different night than the job's last result, which it may overwrite.
+    # Whether the run is for a different schedule period than the job's last result. Such a run may
+    # overwrite that result.
     backfill: bool = field(default=False, metadata=FORMAT_5)
     # Whether the run started while the clock was hours ahead. Its scheduled time may run again.
     premature: bool = field(default=False, metadata=FORMAT_5)
@@ -330,8 +347,8 @@ class Run:
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)
     avoidance: Avoidance = field(default_factory=Avoidance, init=False)
-    # When the run last made progress or was held, and whether it is held now, for example by a
-    # parent or an earlier run.
+    # When the run last made progress or was on hold, and whether it is on hold now. A run is on
+    # hold while it waits for a parent job or an earlier run, for example.
     progress_s: float = field(default=-math.inf, init=False)
     held: bool = field(default=False, init=False)
     # If this run replaced a stuck run, the Unix time at which the stuck run was queued.
@@ -351,7 +368,7 @@ class Run:
         return selected[bisect.bisect_left(selected, self.next_index) :]
 
     def fresh_set(self, start: int = 0) -> int:
-        """Return the fresh indices from `start` on, as an index set."""
+        """Return a bit set of the indices from `start` on that await their first launch."""
         ahead = index_sets.span(max(start, self.next_index), self.instances)
         return ahead if self.selection is None else ahead & index_sets.unpack(self.selection)
 
@@ -379,8 +396,8 @@ class Update:
     end_s: float | None = None
     # Whether the job was new, stopped or scaled to zero, so that no earlier version should run.
     fresh: bool = False
-    # The version with which the update began. Later versions changed only the count, labels or
-    # policies.
+    # The version with which the update began. Later versions changed only the instance count,
+    # labels or policies.
     first_version: int = 0
     # Whether the new version may replace old instances.
     promoted: bool = False
@@ -391,16 +408,16 @@ class Update:
     # version before that request, or 0 if the request created the job.
     deployment: str = ""
     origin: int = 0
-    # The update waits for the lower steps of its deployment. Step -1 deletes the job.
+    # The update's step in its Marathon deployment. Lower steps go first. Step -1 deletes the job.
     step: int = field(default=0, metadata=FORMAT_5)
     # The indices at which a Marathon app without a health check has exited with code 0.
     finished: set[int] = field(default_factory=set, init=False)
     # The highest number of stable new instances so far, and when the update last made progress.
     best: int = field(default=-1, init=False)
     progress_s: float = field(default=math.inf, init=False)
-    # Whether old instances were shutting down in the latest round.
+    # Whether old instances were shutting down in the latest scheduling round.
     awaits_exits: bool = field(default=False, init=False)
-    # Whether the next round should drop the job's retries.
+    # Whether the next scheduling round should reset the backoff by dropping the job's retries.
     resets_backoff: bool = field(default=False, init=False)
 
     @property
@@ -423,7 +440,7 @@ class Slot(NamedTuple):
 
 @dataclass(slots=True)
 class Want:
-    """Instances that may start now: `slots`, and then the indices in `more`."""
+    """A job's instances that are ready to be placed: first `slots`, then the indices in `more`."""
 
     version: Version
     run: Run | None
@@ -448,7 +465,7 @@ class Wait(NamedTuple):
     run: int
     indices: Sequence[tuple[int, int]]
     reason: str
-    # The `cause` that a submission's pending index shows.
+    # The `cause` that the submissions API reports for these pending indices.
     cause: str = "held"
 
 
@@ -461,7 +478,7 @@ class Job:
     type: str
     stopped: bool = False
     deleting: bool = False
-    # When the schedule was set, and up to when its times have been handled.
+    # When the schedule was applied, and the time up to which scheduled runs have been handled.
     schedule_set_s: float = 0.0
     scheduled_until_s: float = 0.0
     last_success_s: float | None = None
@@ -475,7 +492,7 @@ class Job:
     requests: dict[str, list[Any]] = field(default_factory=dict)
     events: list[dict[str, Any]] = field(default_factory=list)
     ended: list[dict[str, Any]] = field(default_factory=list)
-    # The latest of a service's ended tasks that counted as a failure.
+    # The service's most recent failed task.
     last_failure: dict[str, Any] | None = None
     # Versions and runs are in ascending order.
     versions: dict[int, Version] = field(default_factory=dict, init=False)
@@ -484,7 +501,8 @@ class Job:
     retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
     update: Update | None = field(default=None, init=False)
     submission: Submission | None = field(default=None, init=False)
-    # The instances that may start and the instances that must wait, as of the latest round.
+    # The instances that may start and the instances that must wait, as of the latest scheduling
+    # round.
     wants: list[Want] = field(default_factory=list, init=False)
     waits: list[Wait] = field(default_factory=list, init=False)
     matching_agents: int | None = field(default=None, init=False)
@@ -492,13 +510,14 @@ class Job:
     awaited_s: float | None = field(default=None, init=False)
     # The time since which the job has had instances to place without launching any.
     starved_s: float = field(default=math.inf, init=False)
-    # The rank that a batch job has while a service waits for it.
+    # The `Rank` that a batch job inherits from a service that is waiting for the job.
     inherited: Rank | None = field(default=None, init=False)
     # When a task of the job last ended.
     freed_s: float = field(default=-math.inf, init=False)
-    # Whether an instance may be revoked, or on an agent with a drain or scheduled maintenance.
+    # Whether some instance may have to leave its agent for a preemption, a drain or maintenance.
     vacating: bool = field(default=False, init=False)
-    # When a service's instance last failed early, or a gang's member failed, on each agent.
+    # The time of the latest failure on each agent, so that placement can prefer other agents.
+    # Covers gang members, and service instances that failed before becoming stable.
     suspects: dict[str, float] = field(default_factory=dict, init=False)
     pace: Pace = field(default_factory=Pace, init=False)
     pins: frozenset[str] = field(default=frozenset(), init=False)
@@ -539,7 +558,7 @@ class Job:
 
     @property
     def task_prefix(self) -> str:
-        """The start of the job's task IDs."""
+        """The prefix of the job's task IDs."""
         return task_prefix_of(self.name, self.id)
 
     @property
@@ -552,13 +571,13 @@ class Job:
     def is_charged(self) -> bool:
         """Whether the job counts towards the limits of the job store.
 
-        Ended jobs and unchanged submissions have budgets of their own.
+        Ended jobs and unchanged submissions count towards separate limits.
         """
         return not (self.is_as_submitted or self.is_over)
 
     @property
     def is_as_submitted(self) -> bool:
-        """Whether the job is a submission that has no further version or run."""
+        """Whether the job is a submission that still has only its original version and run."""
         return self.submission is not None and len(self.versions) == len(self.runs) == 1
 
     def is_pausable(self, version: Version) -> bool:
@@ -571,5 +590,5 @@ class Job:
         return any(each.run == run.number for each in self.attempts.values())
 
     def version_of(self, attempt: Attempt) -> Version:
-        """Return the newest version that describes an attempt."""
+        """Return the newest version that has the attempt's revision."""
         return next(v for v in reversed(self.versions.values()) if v.revision == attempt.revision)

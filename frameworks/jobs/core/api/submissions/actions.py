@@ -40,14 +40,14 @@ class _Call(NamedTuple):
         return [index for index in self.indices if self.progress.state_of(index) in states]
 
     def tasks(self) -> list[Attempt]:
-        """Return the attempts at the chosen indices, which for a gang are all its members."""
+        """Return the attempts of the selected indices. For a gang, return all members."""
         if self.progress.is_gang and self.job is not None:
             return [each for each in self.job.attempts.values() if each.run == RUN]
         return list(filter(None, map(self.progress.live.get, self.indices)))
 
 
 def handle(s: State, caller: Caller, number: str, action: str, given: object) -> Json:
-    """Apply an action, and return how many indices it has affected."""
+    """Apply an action to a submission. The reply has the number of affected indices."""
     change, keys = ALL[action]
     body = body_of(given, "indices", *keys)
     fields.refuse(body, ("if_version",), "does not apply to a submission")
@@ -58,7 +58,8 @@ def handle(s: State, caller: Caller, number: str, action: str, given: object) ->
     indices = _indices(body, submission.count)
     reply = change(_Call(s, caller, body, Progress(s, submission), job, indices))
     if job is not None and reply["count"]:
-        # The master sends a signal after this round, so a repeated request must send it again.
+        # Do not deduplicate "signal" requests. The master sends the signal only after this handler
+        # returns, so a retried request must send the signal again.
         if request_id and action != "signal":
             changes.remember(s, job, request_id, [job.current.number, RUN, reply["count"]])
         changes.finish(s, caller, job, action, changes.Outcome())
@@ -74,7 +75,8 @@ def _find(s: State, caller: Caller, number: str) -> Submission:
     with concealed(is_visible, unknown):
         caller.require(Action.TEARDOWN_FRAMEWORKS, found.owner)
         if (job := s.ledger.job_of(found)) is not None:
-            # An anonymous job gets an owner when a principal applies it.
+            # Check the job's owner too. The job of an anonymous submission gains an owner when a
+            # principal applies the job.
             access.require_control(caller, job)
     if not is_visible:
         raise unknown
@@ -137,7 +139,7 @@ def _requeue(call: _Call) -> Json:
 
 
 def _signal(call: _Call) -> Json:
-    """Name the tasks to signal. The master sends the signal before it passes on the reply."""
+    """List the tasks to signal. The master signals them before forwarding the reply."""
     name = signal_name("signal", call.body.get("signal"))
     running = [each for each in call.tasks() if each.ran]
     count = min(1, len(running)) if call.progress.is_gang else len(running)

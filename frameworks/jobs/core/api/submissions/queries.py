@@ -1,4 +1,4 @@
-"""Select submissions, and divide them into pages."""
+"""Filter and paginate the list of submissions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mesos_py.security.caller import Caller
 MAX_NUMBER: Final = 10**12 - 1
 # Limits the page size, because scheduling pauses while a page is built.
 PAGE_RECORDS: Final = 12_000
-# A submission with long details counts as several records.
+# A submission counts towards the page size as one extra record per this many stored bytes.
 _BYTES_PER_RECORD: Final = 1024
 _EQUAL: Final = ("name", "job", "owner", "user", "role")
 _KEYS: Final = (*_EQUAL, "number", "active", "since", "until", "records", "delta", "from", "after")
@@ -35,7 +35,7 @@ def may_view(caller: Caller, owner: str | None, user: str) -> bool:
 
 
 def out_of_scope(caller: Caller, target: str, scope: int) -> Forbidden:
-    """Audit and return the refusal of a job's credential."""
+    """Audit and return the error for a job credential that is used outside its own submission."""
     rule = f"a job's credential is valid only for submission {scope}; use the owner's identity"
     return caller.denied("job_credential", target, rule)
 
@@ -44,7 +44,8 @@ def listing(s: State, caller: Caller, query: Mapping[str, str], scope: int | Non
     """Return a page of the submissions that match a query."""
     query = query_of(query, *_KEYS)
     if s.rewind.hold:
-        # An empty list would tell a workflow that its jobs have ended.
+        # The scheduler is on hold, so its list of submissions may be incomplete. A workflow engine
+        # would conclude that the missing jobs have ended.
         raise Unavailable(s.rewind.hold)
     is_visible = cache(partial(may_view, caller))
     candidates = _candidates(s, caller, query, scope)
@@ -61,8 +62,8 @@ def _candidates(
 ) -> Iterable[Submission]:
     if "number" not in query:
         if scope is not None:
-            # Refuse instead of filtering, or the owner's other submissions would seem to have
-            # ended.
+            # The credential covers only one submission. Reject the request, because a filtered list
+            # would suggest that the owner's other submissions have ended.
             raise out_of_scope(caller, "all submissions", scope)
         return s.ledger.all.values()
     found = {}

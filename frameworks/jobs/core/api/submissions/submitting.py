@@ -1,4 +1,4 @@
-"""The request that makes a submission. Its cost does not depend on the number of jobs."""
+"""Create a submission, in a time that does not depend on the number of existing jobs."""
 
 from __future__ import annotations
 
@@ -77,7 +77,8 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
 def _checksum(body: Json) -> int:
     job = fields.table("job", body.get("job"))
     if isinstance(env := job.get("env"), dict):
-        # The client adds the masters' addresses, which a failover changes.
+        # Ignore the variables that the client adds. They hold the masters' addresses, which can
+        # change between retries after a failover.
         job = job | {"env": {k: v for k, v in env.items() if not k.startswith("MESOS_PY_JOB_")}}
     return zlib.crc32(json.dumps(job, sort_keys=True).encode())
 

@@ -13,7 +13,8 @@ from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import Progress
 from mesos_py.base.local_hosts import agent_name
 
-# The most submissions per reply whose wait is explained. Each explanation scans all agents.
+# A reply explains why at most this many submissions are waiting, because each explanation scans all
+# agents.
 _MAX_EXPLAINED: Final = 20
 _LINE_FIELDS: Final = attrgetter("owner", "role", "user", "members", "resources", "timeout_s")
 
@@ -23,7 +24,7 @@ def _present(view: Json) -> Json:
 
 
 class Viewer:
-    """The builder of one reply."""
+    """A builder of the submission rows in one API reply."""
 
     def __init__(self, s: State) -> None:
         self._s, self._explained = s, 0
@@ -46,12 +47,12 @@ class Viewer:
         return view
 
     def _wait(self, job: Job) -> tuple[str, str]:
-        """Return why the pending indices wait, as a cause and a sentence."""
+        """Return why the pending indices wait, as a cause code and a message."""
         if not job.wants:
             if job.waits:
                 return job.waits[-1].cause, job.waits[-1].reason
             if job.submission is not None and job.submission.after:
-                # The job has not had a round since the scheduler started.
+                # The scheduler has not yet processed this job since starting up.
                 return "dependency", ""
             return "backoff" if job.retries else "queue", ""
         self._explained += 1
@@ -60,7 +61,7 @@ class Viewer:
 
 
 class DeltaViewer(Viewer):
-    """The builder of a reply in which each row has only what differs from the row before."""
+    """A `Viewer` that delta-encodes rows: each row has only its changes from the previous row."""
 
     def __init__(self, s: State) -> None:
         super().__init__(s)
