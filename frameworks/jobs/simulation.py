@@ -1,6 +1,7 @@
-"""The job scheduler as `mesos-py simulate replay` runs it, which loads it through an entry point.
+"""The job scheduler for `mesos-py simulate replay`, loaded through an entry point.
 
-A simulated scheduler never restarts, so it stores nothing. That changes no decision and saves time.
+A simulated scheduler never restarts, so it stores nothing. Skipping storage saves time and does not
+affect scheduling decisions.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class Simulation:
         self._core.state.journal = _NoJournal({})
 
     def max_instances(self, *, gang: bool, service: bool) -> int:
-        """Return the size of the largest job of a kind."""
+        """Return the maximum number of instances of a gang, service or batch job."""
         return MAX_MEMBERS if gang else MAX_SERVICE_INSTANCES if service else MAX_BATCH_INSTANCES
 
     def submit(self, document: Mapping[str, object]) -> None:
@@ -64,5 +65,5 @@ class Simulation:
         return self._core.next_s()
 
     def step(self) -> Effects:
-        """Run one round."""
+        """Run one scheduling round."""
         return self._core.step()

@@ -40,13 +40,13 @@ class Agent:
     host: Host = field(default_factory=lambda: Host("", {}), compare=False)
 
     def size_for(self, role: str) -> Resources:
-        """Return the agent's resources without those that are reserved for other roles."""
+        """Return the agent's resources, excluding reservations for other roles."""
         return for_role(self.size, role, refines=True)
 
 
 @dataclass(frozen=True)
 class RoleLimits:
-    """The limit of one role."""
+    """The maximum resources that one role may hold."""
 
     role: str
     limit: Resources
@@ -60,7 +60,10 @@ class MasterClient:
         self._runtime = runtime
 
     async def agents(self) -> dict[str, Agent]:
-        """Return the active agents that can run the image, by id. Raises MasterUnreachable."""
+        """Return the active agents that can run the job's image, by id.
+
+        Raises MasterUnreachable.
+        """
         return await _in_background(self._agents)
 
     async def awaits_agents(self) -> bool:

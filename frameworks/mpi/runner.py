@@ -63,7 +63,8 @@ EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
 # Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
-# Filter duration for offers that fit only some ranks. The master ignores the filter if all fit.
+# Filter duration for offers that fit only some ranks. The master ignores the filter once all ranks
+# fit.
 PARTIAL_REFUSE_S: Final = 2.0
 KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
@@ -288,7 +289,8 @@ class Runner:
 
     def _on_needs(self, response: Event.Needs) -> None:
         granted = sum(each.count for each in response.accepted)
-        # Only a response with a message means that the master, not the job, reduced the needs.
+        # The job may have lowered its own request. Only a response with a message means that the
+        # master reduced the request.
         trimmed = response.message and granted < self._settings.request.slots
         if trimmed and self._attempt is None:
             self._finish(JobResult(TOO_LARGE, response.message))
@@ -311,7 +313,7 @@ class Runner:
         return before != self._avoided
 
     def _needs(self) -> list[Need]:
-        """Return the running ranks, or all ranks if the job has yet to start."""
+        """Return the `Need` for the running ranks, or for all ranks if the job has not started."""
         if self._result is not None:
             return []
         need = self._rank_need()
@@ -322,7 +324,7 @@ class Runner:
         return [replace(need, count=live)] if live else []
 
     def _declare(self) -> None:
-        """Bring the job's needs and its interest in offers up to date."""
+        """Update the job's resource request, and suppress or revive offers as needed."""
         self._client.request_resources(self._needs())
         launched = self._attempt is not None and self._attempt.job is not None
         wanted = self._shared is None and self._result is None and not launched
@@ -336,7 +338,7 @@ class Runner:
         if self._shared is not None:
             self._client.recheck_cell()
         elif self._wants_offers:
-            # This also clears the refusals of the previous attempt.
+            # Reviving offers also clears the offer filters from the previous attempt.
             self._client.set_needs_offers(True)
 
     def _withdraw(self) -> None:
@@ -526,7 +528,7 @@ class Runner:
                 why = main_reason(findings) or "no offers so far"
                 if avoided := self._avoided & self._agents.keys():
                     why = f"{describe_avoided(self._agents[a].hostname for a in avoided)}; {why}"
-                # The job may have started during the call.
+                # Check again, because the job may have started while the master was being queried.
                 if self._is_waiting() and self._waiting_line.update(why, self._now_s()):
                     self._info(f"waiting for {self._settings.request.slots} slots: {why}")
             await asyncio.sleep(EXPLAIN_EVERY_S)

@@ -22,11 +22,11 @@ class Settings:
         files: Local files to copy into the sandboxes.
         directory: The working directory of the ranks, or "" for the sandbox.
         address: The launcher's address, or "" to derive it from the route to the agents.
-        timeout_s: The limit of the whole command, including its wait.
+        timeout_s: The time limit of the whole command, including the wait for resources.
         time_limit_s: The limit of the ranks' run time.
         hold_s: An incomplete set of offers is held for one to two times this duration.
         shared: Whether to claim all slots with one transaction instead of collecting offers.
-        secure: Whether the cluster uses TLS or logins.
+        secure: Whether the cluster uses TLS or authentication.
     """
 
     master: str

@@ -72,16 +72,19 @@ def resolve_master(master: str | None) -> str:
 
 
 def default_python(*, in_image: bool) -> str:
-    """Return the workers' interpreter if the user names none."""
+    """Return the default Python interpreter for workers."""
     return "python3" if in_image else sys.executable
 
 
 class ElasticWorkers(PoolScheduler[WorkerPool]):
-    """Runs a `WorkerPool` on the cluster. Methods may be called from any thread.
+    """A scheduler that runs a `WorkerPool` on the cluster. Methods may be called from any thread.
 
-    `command` is called on an internal thread with a worker's name, host and size. `failed` is
-    called at most once, on the same thread, if no further workers can be started. `out_of_memory`
-    is called there with a worker's name and the agent's message after each OOM kill.
+    The callbacks all run on one internal thread.
+
+    Args:
+        command: Called with a worker's name, host and size to build the worker's command.
+        failed: Called at most once, if no further workers can be started.
+        out_of_memory: Called with a worker's name and the agent's message after each OOM kill.
     """
 
     def __init__(
@@ -160,8 +163,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
 
         Args:
             count: Workers to keep running.
-            needed: How many of them to declare as needs; see `WorkerPool.scale` for the default.
-                The master revokes other frameworks' resources for these.
+            needed: How many workers to declare as demand; see `WorkerPool.scale` for the default.
+                The master revokes other frameworks' resources for these workers.
             retire: Workers to stop now.
             size: Size of the workers that start from now on.
         """
@@ -205,7 +208,8 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if status.state == TASK_FAILED:
             self._last_failed = status.task_id.value
-        # The task keeps running if the kernel killed only one of its child processes.
+        # Check for an OOM kill in every state, because the task keeps running if the kernel killed
+        # only a child process.
         if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
             self._core.post(lambda: self._out_of_memory(status.task_id.value, status.message))
         super().status_update(driver, status)
@@ -249,7 +253,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             container=self._container,
             user=self._user,
             kill_grace_s=GRACE_S,
-            # Revocation is cheap: a worker hands over its data, and the engine repeats its
+            # Revocation is cheap: a worker hands over its data, and the engine reruns the worker's
             # unfinished tasks.
             revocation_cost=0,
         )

@@ -25,13 +25,13 @@ _Acl = dict[tuple[int, int], int]
 
 
 def restrict(directory: Path, grants: Mapping[int, int]) -> None:
-    """Close `directory` to its group and to others, except where they may write to it.
+    """Remove the group's and others' access to `directory`, unless they have write access.
 
-    Write access shows that the directory is shared on purpose. `grants` maps further user IDs to
-    READ or WRITE, and needs a file system with POSIX ACLs. Raises OSError, and then changes
-    nothing.
+    Write access shows that the directory is shared on purpose. `grants` maps additional user IDs to
+    READ or WRITE, and needs a file system with POSIX ACLs. On failure, raises OSError and leaves
+    the permissions unchanged.
     """
-    # Another user may have created the directory, and must not redirect the change.
+    # Use O_NOFOLLOW, because another user could have put a symlink here to redirect the change.
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         found = os.fstat(fd)
@@ -52,7 +52,8 @@ def restrict(directory: Path, grants: Mapping[int, int]) -> None:
 
 def _restricted(before: _Acl, grants: Mapping[int, int]) -> _Acl:
     mask = before.get(_MASK, WRITE)
-    # The mask limits every entry except the owner's and others', and is computed again below.
+    # Apply the ACL mask, which limits all entries except "owner" and "other". A new mask is
+    # computed below.
     acl = {key: how if key in (_OWNER, _OTHER) else how & mask for key, how in before.items()}
     acl.pop(_MASK, None)
     for key in (_GROUP, _OTHER):

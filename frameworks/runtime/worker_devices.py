@@ -12,14 +12,15 @@ _CUDA: Final = "CUDA_VISIBLE_DEVICES"
 
 
 def addresses(resource: str, count: int, environ: Mapping[str, str]) -> list[str]:
-    """Return the names by which programs select the task's devices. Raises MesosPyError."""
+    """Return the IDs of the task's devices, such as CUDA device numbers. Raises MesosPyError."""
     assigned = _listed(environ, _variable(resource))
     if resource != "gpus":
-        # The units of a plain counter, such as licenses, have no names.
+        # A resource without devices, such as licenses, has no IDs, so number its units from 0.
         return assigned or list(map(str, range(count)))
     if len(assigned) != count:
         raise MesosPyError(f"the agent assigned {len(assigned)} of {count} GPUs: upgrade it")
-    # Under enforcement, CUDA numbers the task's GPUs from 0.
+    # Prefer CUDA_VISIBLE_DEVICES. If the agent isolates devices, CUDA numbers the task's GPUs from
+    # 0, which differs from the host's numbering.
     visible = _listed(environ, _CUDA)
     return visible if len(visible) == count else assigned
 
@@ -27,7 +28,10 @@ def addresses(resource: str, count: int, environ: Mapping[str, str]) -> list[str
 def divide(
     amounts: Mapping[str, int], parts: int, environ: Mapping[str, str]
 ) -> list[dict[str, str]]:
-    """Return variables that give each process an equal share. Raises MesosPyError."""
+    """Return environment variables that split the task's devices evenly among `parts` processes.
+
+    Raises MesosPyError.
+    """
     lists = {name: _listed(environ, name) for name in map(_variable, amounts) if name in environ}
     if "gpus" in amounts:
         lists[_CUDA] = addresses("gpus", amounts["gpus"], environ)

@@ -1,1 +1,1 @@
-"""Slurm's commands, as a thin layer over submissions."""
+"""Slurm-compatible commands, implemented as a thin layer over job submissions."""

@@ -12,7 +12,7 @@ from frameworks.slurm.node.host import ROOT
 from mesos_py.errors import InvalidValue
 
 _MARK = "# Written by `mesos-py slurm install`."
-# Linux before 5.1 cuts off a longer first line.
+# Linux before 5.1 truncates a shebang line that is longer than this.
 _MAX_SHEBANG = 127
 
 
@@ -22,7 +22,7 @@ def command() -> None:
 
 
 def _program(name: str) -> str:
-    # -E keeps the PYTHONPATH and PYTHONHOME of a user's own environment away from these commands.
+    # -E makes Python ignore the user's PYTHONPATH and PYTHONHOME, which could break these commands.
     start = f"#!{sys.executable} -EPXutf8"
     if len(os.fsencode(start)) > _MAX_SHEBANG or len(start.split()) > 2:
         start = f"#!/bin/sh\n'''exec' {shlex.quote(sys.executable)} -EPXutf8 \"$0\" \"$@\"\n' '''"
@@ -47,7 +47,7 @@ def install(directory: Path) -> None:
                 raise InvalidValue("DIR", str(directory), reason)
         directory.mkdir(parents=True, exist_ok=True)
         for path in paths:
-            # Running jobs may call the command at any moment.
+            # Replace the file atomically, because running jobs may call the command at any moment.
             draft = path.with_name(f".{path.name}.{os.getpid()}")
             draft.write_text(_program(path.name), encoding="utf-8")
             draft.chmod(0o755)

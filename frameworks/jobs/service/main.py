@@ -24,10 +24,12 @@ _READ_BYTES: Final = 64 * 1024
 
 def main() -> None:
     """Answer the master until it closes the socket."""
-    # Have the kernel end this process with the master, even if it hangs and ignores the socket.
+    # Have the kernel kill this process when the master exits. A hung scheduler would not notice
+    # that the socket has closed.
     set_parent_death_signal()
     gc_tuning.settle()
-    # The socket stays open during a crash, so that the master does not cut off the traceback.
+    # Use a duplicate of descriptor 0, so that the socket stays open after an exception. Otherwise
+    # the master would stop this process before the traceback is printed.
     channel = socket.fromfd(0, socket.AF_UNIX, socket.SOCK_STREAM)
     with channel, logs.never_blocking(), contextlib.suppress(ConnectionError):
         for output in _rounds(_inputs(channel)):

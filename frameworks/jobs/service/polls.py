@@ -1,4 +1,7 @@
-"""Long polls, which wait for a reply whose revision differs from their `after` parameter."""
+"""Long polls: requests that wait until their result changes.
+
+A client passes the revision of its last result in the `after` query parameter.
+"""
 
 from __future__ import annotations
 
@@ -24,19 +27,22 @@ class _Group:
     forwarded: Input.Forwarded
     ids: set[int]
     deadline_s: float
-    # The value of the change counter at the last computation.
+    # The scheduler's change counter when the result was last computed.
     seen: int
 
 
 @dataclass(slots=True)
 class _Principal:
-    # The least recently computed group is first.
+    # The principal's groups of identical polls, least recently computed first.
     groups: dict[bytes, _Group] = field(default_factory=dict)
     not_before_s: float = 0.0
 
 
 class LongPolls:
-    """The waiting polls. `handle` computes a result, which holds until `changes` grows."""
+    """The pending long polls.
+
+    `handle` computes a request's result, which stays valid until the counter `changes` increases.
+    """
 
     def __init__(
         self, handle: Callable[[Input.Forwarded], object], changes: Callable[[], int], clock: Clock
@@ -47,7 +53,7 @@ class LongPolls:
         self._principals: dict[str, _Principal] = {}
 
     def join(self, forwarded: Input.Forwarded) -> bool:
-        """Add a request to an equal poll, or return False if none is waiting."""
+        """Attach a request to an identical pending poll. Return False if there is none."""
         principal = self._principals.get(forwarded.principal)
         if principal is None or (group := principal.groups.get(poll_key(forwarded))) is None:
             return False
@@ -55,17 +61,20 @@ class LongPolls:
         return True
 
     def hold(self, forwarded: Input.Forwarded, result: object) -> bool:
-        """Make a request wait if its client already has `result`, or else return False."""
+        """Start a long poll if the client already has `result`.
+
+        Return whether the request waits.
+        """
         if not _is_unchanged(forwarded, result):
             return False
-        # Copy the request, because a submessage keeps the whole round's input in memory.
+        # Copy the request, because a protobuf submessage keeps its whole parent message in memory.
         copy = Input.Forwarded.FromString(forwarded.SerializeToString())
         group = _Group(copy, {copy.id}, self._now_s() + LONG_POLL_S, self._changes())
         self._principals.setdefault(copy.principal, _Principal()).groups[poll_key(copy)] = group
         return True
 
     def cancel(self, ids: Iterable[int]) -> None:
-        """Forget the polls whose clients have gone."""
+        """Forget the polls whose clients have disconnected."""
         if gone := set(ids):
             for principal in self._principals.values():
                 for group in principal.groups.values():

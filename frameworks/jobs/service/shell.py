@@ -26,10 +26,13 @@ log = logs.get("jobs")
 
 
 class Shell:
-    """The driver of the core. The master stores a round's writes before it acts on the rest."""
+    """An adapter that runs `JobScheduler` on the master's `Input` messages.
+
+    The master stores the registry writes of each `Output` before it acts on the calls and replies.
+    """
 
     def __init__(self, first: Input, clock: Clock, new_id: Callable[[], str]) -> None:
-        """Load the records of the first round. Raises InvalidValue if they are unreadable."""
+        """Load the records in the master's first message. Raises InvalidValue for a bad record."""
         self._audit: list[dict[str, object]] = []
         self._policy = Policy(parse_acls(first.acls, "the master"), self._audit.append)
         self._core = JobScheduler(
@@ -53,7 +56,7 @@ class Shell:
         return self._core.changes + self._marathon.changes + self._acl_changes
 
     def run_round(self, message: Input) -> Output:
-        """Feed the core one batch of events and requests, and return its effects."""
+        """Pass one batch of events and requests to the scheduler, and return its output."""
         output = Output(round=message.round)
         if message.acls:
             self._policy.authorizer = parse_acls(message.acls, "the master")
@@ -138,11 +141,11 @@ class Shell:
 def _decode(body: bytes) -> object:
     if not body:
         return None
-    # Errors show the size, because the text may hold secrets.
+    # Show the body's size in errors instead of its text, which may hold secrets.
     source = f"{len(body)} bytes"
     try:
         content = textfiles.parse_strict_json("body", body.decode(), source=source)
-        # JSON can escape lone surrogates, which no protobuf string can hold.
+        # Reject lone surrogates, which JSON escapes allow but protobuf strings do not.
         json.dumps(content, ensure_ascii=False).encode()
     except UnicodeError:
         raise InvalidValue("body", source, "is not valid UTF-8") from None

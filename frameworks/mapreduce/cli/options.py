@@ -50,8 +50,8 @@ def target_options(function: F) -> F:
         click.option(
             "--master",
             metavar="HOST:PORT[,...]|zk[+tls]://...",
-            # `master_option` would read MESOS_PY_MASTER, which must not conflict with --local or
-            # --tracker.
+            # Do not use `master_option`, which reads MESOS_PY_MASTER. That variable would then
+            # conflict with --local or --tracker.
             callback=expand_file_uri,
             help=(
                 "Run on this cluster with an embedded tracker.  [environment: "

@@ -48,7 +48,8 @@ class EmbeddedClient(Client):
             master=master,
             state=state,
             role=target.role,
-            # The state must be readable by the workers' user.
+            # The tracker must know the workers' Unix user, to let that user read the state
+            # directory.
             user=Defaults.from_environment().user,
             connect_s=CONNECT_S,
         )

@@ -174,7 +174,7 @@ def _ship_file(each: FileToShip, spec: JobSpec, number: int) -> Shipped:
     if _is_shared(each.source) and not directory:
         url = files.absolute(each.source, spec.conf, each.option)
     else:
-        # The number separates files with the same base name.
+        # Use a numbered directory for each file, so that equal base names do not collide.
         base = PurePosixPath(each.source.rstrip("/")).name + (".tar" if directory else "")
         url = f"{spec.staging}/{_FILES}/{number}/{base}"
         try:

@@ -212,7 +212,7 @@ class SchedulerCore:
         return bool(slots.opportunistic_jobs(self._state))
 
     def wants_agent_sizes(self) -> bool:
-        """Return whether any job has had failures, and so depends on `set_agent_sizes`."""
+        """Return whether an active job has failed tasks, whose retries need `set_agent_sizes`."""
         jobs = (job for job in self._state.current.values() if job.active)
         return any(phase.ended["failed"] for job in jobs for phase in job.phases())
 

@@ -1,4 +1,7 @@
-"""Follow the cell state for opportunistic jobs and retries, which need more than offers show."""
+"""Watch the cell state for information that offers lack.
+
+Opportunistic jobs need the cluster's idle resources, and retries need the sizes of the agents.
+"""
 
 from __future__ import annotations
 

@@ -251,7 +251,7 @@ class LeaderTerm:
         """Accept revocations, and decline requests to leave for maintenance.
 
         Each attempt that finishes on the agent frees its resources. The master kills attempts only
-        for what is still missing at the deadline.
+        if too few resources have been freed by the deadline.
         """
         for offer in offers:
             if asked_back(offer) is None:

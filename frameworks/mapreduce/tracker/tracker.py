@@ -54,16 +54,11 @@ _LOCKS: Final = 64
 class Tracker:
     """A job tracker. Call its methods from any thread except its engine thread.
 
-    ```python
-    tracker = Tracker(TrackerOptions(master="127.0.0.1:5060", state="/shared/mapreduce"))
-    tracker.start()
-    tracker.submit(spec)
-    ...
-    tracker.stop(end=True)
-    ```
+    ```python tracker = Tracker(TrackerOptions(master="127.0.0.1:5060", state="/shared/mapreduce"))
+    tracker.start() tracker.submit(spec) ... tracker.stop(end=True) ```
 
-    It resumes any unfinished jobs in its state directory. Job methods raise Unavailable while it is
-    not active.
+    The tracker resumes any unfinished jobs in its state directory. Job methods raise Unavailable
+    while the tracker is not active.
     """
 
     def __init__(self, options: TrackerOptions) -> None:

@@ -47,7 +47,7 @@ def worker_config(options: TrackerOptions) -> WorkerConfig:
 
 
 class Workers:
-    """A builder of tasks that caches each worker's ExecutorInfo.
+    """A builder of TaskInfo messages, with a cache of each worker's ExecutorInfo.
 
     `token` is the shuffle token of a secure cluster.
     """
@@ -58,7 +58,7 @@ class Workers:
         self._epoch = epoch
         self._store = store
         self._known: dict[str, ExecutorInfo] = {}
-        # The resources of the workers that run on reservations.
+        # The resources of the workers that use reserved resources, by worker id.
         self._reserved = store.worker_resources()
 
     def tasks(self, launch: Launch) -> list[TaskInfo]:
@@ -67,7 +67,8 @@ class Workers:
         executor = self._executor(launch.worker_id, left)
         if launch.starts_worker:
             own = Resources.from_proto("executor.resources", executor.resources)
-            # If the offer lacks the worker's resources, an unconfirmed worker probably holds them.
+            # If the offer lacks the worker's resources, the worker probably holds them already,
+            # from an earlier launch that is not confirmed yet.
             left = left - own if left.contains(own) else left
         tasks = []
         for start in launch.starts:
@@ -76,7 +77,8 @@ class Workers:
             left -= resources
             data = encode(start.work)
             name = start.attempt
-            # A preempted attempt is repeated, and does not count as failed.
+            # Preemption is cheap, because a preempted attempt is retried and does not count as
+            # failed.
             tasks.append(
                 executor_task(
                     name,
@@ -96,7 +98,7 @@ class Workers:
             self._store.remove_worker_resources(worker_id)
 
     def keep_only(self, worker_ids: Collection[str]) -> None:
-        """Forget the stored resources of all other workers."""
+        """Forget the stored resources of the workers that are not in `worker_ids`."""
         for worker_id in [each for each in self._reserved if each not in worker_ids]:
             self.gone(worker_id)
 

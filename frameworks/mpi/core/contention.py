@@ -1,8 +1,9 @@
 """Randomized backoff that prevents waiting MPI jobs from blocking each other.
 
 Jobs could deadlock by each holding some of the offers. A job that releases an incomplete set backs
-off exponentially, as in Ethernet. It keeps its need declared and still takes a complete set, which
-the master books for it, but declines anything less at once.
+off exponentially, as in Ethernet. During the backoff, the job keeps its resource request declared,
+so that the master can book resources for all ranks. The job accepts a complete set of offers, and
+declines an incomplete set at once.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class ContentionBackoff:
 
     @property
     def contending(self) -> bool:
-        """Whether the job holds incomplete sets of offers."""
+        """Whether the job may hold an incomplete set of offers, because it is not backing off."""
         return self._until_s is None
 
     def back_off(self, now_s: float, hold_s: float, jitter: float) -> None:
@@ -39,7 +40,7 @@ class ContentionBackoff:
         self._until_s = None
 
     def poll(self, now_s: float) -> bool:
-        """End the backoff if it is over, and return whether this call ended it."""
+        """End the backoff if its time has expired. Return whether this call ended the backoff."""
         if self._until_s is None or now_s < self._until_s:
             return False
         self.resume()

@@ -93,10 +93,13 @@ class Host:
 class JobResult:
     """The result of a job.
 
-    `why` is the error message, empty on success. `retryable` means that nothing ran, because an
-    offer was lost, or a proxy failed to start or was revoked before any was running.
-    `failed_agent` is where it failed to start, and `interrupted` means that a proxy was preempted
-    or refused by its agent, so that the launch does not count.
+    Attributes:
+        why: The error message, which is empty on success.
+        retryable: Whether nothing ran, because an offer was lost, or because a proxy failed to
+            start or was preempted before any proxy was running.
+        failed_agent: The agent on which a proxy failed to start.
+        interrupted: Whether a proxy was preempted or rejected by its agent. Such a launch does not
+            count towards the limit on attempts.
     """
 
     code: int

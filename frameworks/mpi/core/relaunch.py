@@ -1,4 +1,4 @@
-"""The agents that a job avoids after a proxy has failed to start."""
+"""Choose the agents to avoid when relaunching a job whose MPI proxy failed to start."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _GANG: Final = "gang"
 
 
 class Relaunch:
-    """The failed starts of one job."""
+    """A record of the agents on which a job's MPI proxies have failed to start."""
 
     def __init__(self, request: GangRequest) -> None:
         self._request = request
@@ -24,7 +24,7 @@ class Relaunch:
         self._avoidance.failed(_GANG, agent_id, now_s)
 
     def avoided(self, sizes: Mapping[str, Resources], now_s: float) -> frozenset[str]:
-        """Return the agents to avoid, or none if the others could never fit all ranks."""
+        """Return the agents to avoid, or none if the other agents could never fit all ranks."""
         suitable = {each for each, size in sizes.items() if self._request.slots_in(size)}
         avoided = self._avoidance.avoided(_GANG, now_s, suitable) & suitable
         others = (sizes[each] for each in suitable - avoided)

@@ -19,7 +19,7 @@ from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.v1.cell_pb2 import Commit, CommitResult
 from mesos_py.v1.types_pb2 import TaskInfo
 
-# The name of the need that all ranks serve.
+# The name of the `Need` with which the job requests resources for all of its ranks.
 NEED: Final = "rank"
 
 
@@ -37,7 +37,7 @@ class SharedGang:
     ) -> tuple[AgentSlots, ...] | None:
         """Choose slots on the `known` agents, or return None if the job must wait.
 
-        `wall_s` is the Unix time, with which maintenance is compared.
+        `wall_s` is the current Unix time, for checking the agents' maintenance windows.
         """
         if view is None or now_s < self._backoff.not_before_s:
             return None
@@ -78,7 +78,8 @@ class SharedGang:
         self._backoff.record(self._commit, result or CommitResult(), now_s, jitter)
         refused = {e.task_id for e in result.rejections if e.reason in REFUSALS} if result else ()
         for task in (c.task for c in self._commit.claims if c.task.task_id.value in refused):
-            # All ranks on an agent are one task, and fewer of them may be allowed.
+            # All ranks on an agent form one task. The master rejected that task but may accept a
+            # smaller one, so allow one rank fewer on this agent.
             size = Resources.from_proto("resources", task.resources)
             fewer = without(size, self._request.each)
             self._backoff.refusals.allowed[task.agent_id.value] = fewer if fewer != size else EMPTY

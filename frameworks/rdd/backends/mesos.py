@@ -173,7 +173,7 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
         if self._bind or self._host:
             self._link.start(self._bind or self._host, self._host or LOOPBACK, self._port)
         elif self._port:
-            # `_listen_for` binds the port later, but a mistake should be reported now.
+            # `_listen_for` binds the port later, so check now to report an unusable port early.
             transport.check_port(LOOPBACK, self._port)
         self._started = True
         self._core.start()
@@ -384,7 +384,10 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
         return task
 
     def _listen_for(self, hostname: str) -> None:
-        """Listen on loopback if the first agent is one of `mesos-py local`, or else everywhere."""
+        """Start listening for executors, given the host name of the first agent.
+
+        Bind to loopback if the agent belongs to `mesos-py local`, and otherwise to all interfaces.
+        """
         if is_local_agent(hostname):
             self._host = LOOPBACK
         self._link.start(self._host or "0.0.0.0", LOOPBACK, self._port)

@@ -10,14 +10,14 @@ _REASON: Final = "its resources were asked back"
 
 
 def hand_back(state: State) -> None:
-    """Drop the leaving executors that are idle. Call this before placing tasks.
+    """Stop the revoked executors that are idle. Call this before placing tasks.
 
-    The master accepts any resources on the same agent, so an idle executor without cached data
-    leaves in place of a busy one.
+    Any resources on the same agent satisfy a revocation. If a revoked executor is busy, an idle
+    executor without cached data is stopped in its place.
     """
     if not state.leaving:
         return
-    # Large results stay on their executor until the driver has fetched them.
+    # An executor is not idle while the driver is still fetching a large result from it.
     serving = {result.executor_id for result in state.fetching.values()}
 
     def is_idle(executor: Executor) -> bool:

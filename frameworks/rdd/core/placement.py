@@ -183,7 +183,7 @@ class TaskPlacer:
         return min((until_s for until_s in ends if until_s > 0), default=None)
 
     def _avoids(self, stage: Stage, executor: Executor, now_s: float, index: int) -> bool:
-        """Return whether a retry should skip `executor` after failing there or on its agent."""
+        """Return whether a retry skips `executor` because of a failure on it or on its agent."""
         avoided = stage.avoided_agents.get(index, NO_AGENTS)
         if executor.agent_id in avoided:
             return True

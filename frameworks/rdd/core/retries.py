@@ -1,4 +1,4 @@
-"""The agents that the retries of a stage avoid."""
+"""Choose the agents to avoid when retrying a stage's failed tasks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ _CONCLUSIVE_AGENTS: Final = 3
 def review_retries(state: State, now_s: float) -> frozenset[str]:
     """Update each stage's `avoided_agents`.
 
-    Returns the agents to avoid when starting an executor for a retry, if one needs it.
+    If a retry needs a new executor, returns the agents that the new executor must avoid. Otherwise
+    returns an empty set.
     """
     elsewhere = NO_AGENTS
     for stage in state.queued_stages.values():
@@ -32,7 +33,9 @@ def _review(state: State, stage: Stage, now_s: float) -> frozenset[str]:
     agents = {each.agent_id for each in executors}
     occupied = {each.agent_id for each in executors if each.running}
     suspects, elsewhere = stage.avoidance.suspects, NO_AGENTS
-    # An executor with cached data has worked, and replacing it would lose the data.
+    # Consider a new executor if all executors are on agents where tasks have failed. Do not if an
+    # executor has cached data: that executor has run tasks successfully, and replacing it would
+    # lose the data.
     stranded = (
         agents <= suspects
         and len(suspects) < _CONCLUSIVE_AGENTS

@@ -229,7 +229,7 @@ class Core:
             self.state.set_leaving(executor, True)
 
     def set_suitable(self, agent_ids: frozenset[str] | None) -> None:
-        """Set the agents that would fit an executor if they were idle, or None if unknown."""
+        """Set the agents that are large enough for an executor, or None if they are unknown."""
         self.state.suitable = agent_ids
 
     def refuse(self, failure: Failure, now_s: float) -> None:

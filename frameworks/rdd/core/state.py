@@ -110,8 +110,8 @@ class Stage:
         jobs: The jobs that need the stage, oldest first.
         unfinished: Task indexes without a result.
         speculatable: Task indexes that need a speculative attempt.
-        avoids: Task index -> until when it avoids the executors on which it failed.
-        avoided_agents: Task index -> the agents that it avoids, for tasks that have failed.
+        avoids: Task index -> until when the task avoids the executors on which it failed.
+        avoided_agents: Task index -> the agents that the retry of a failed task avoids.
         awaited_shuffles: Shuffles that must complete first.
         attempts: How often the stage was started; part of `key`.
         blamed: Executor id -> the stage attempts that could not fetch its outputs.
@@ -206,7 +206,7 @@ class State:
         self.executors: dict[str, Executor] = {}
         # Executors with a free slot, least recently used first.
         self.free: dict[str, Executor] = {}
-        # Executors that were asked back and have not been dropped yet.
+        # Executors that the master has revoked and that have not been stopped yet.
         self.leaving: dict[str, Executor] = {}
         self.slots = 0
         self.hosts: dict[str, int] = {}
@@ -226,7 +226,7 @@ class State:
         self.held: dict[str, int] = {}
         self._pools = {pool_key(name): pool for name, pool in rules.pools.items()}
         self.blame = ExclusionList(rules.exclude_failures, rules.exclude_s)
-        # The agents that would fit an executor, if known.
+        # The agents that are large enough for an executor, or None if they are unknown.
         self.suitable: frozenset[str] | None = None
         self.effects: list[Effect] = []
         self.ended_jobs: deque[JobView] = deque(maxlen=MAX_HISTORY)

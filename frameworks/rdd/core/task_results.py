@@ -33,7 +33,8 @@ from mesos_py.scheduler.avoidance import (
 
 # Maximum number of additional failures listed in an error.
 MAX_LISTED_FAILURES = 8
-# How long a failed task waits for a different executor, if no agent is better than another.
+# How long a retry waits for an executor other than the one on which the task failed. This applies
+# if no other agent is preferable.
 AVOID_S = 3.0
 # More concurrent fetches use driver memory without improving throughput.
 MAX_FETCHES = 8

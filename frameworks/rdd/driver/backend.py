@@ -79,7 +79,7 @@ class Listener(Protocol):
         ...
 
     def suitable(self, agent_ids: frozenset[str] | None) -> None:
-        """Record the agents that would fit an executor, after `request_elsewhere`."""
+        """Record which agents are large enough for an executor. Follows `request_elsewhere`."""
         ...
 
     def waiting(self, text: str) -> None:

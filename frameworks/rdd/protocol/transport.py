@@ -32,7 +32,7 @@ def bind(server: grpc.aio.Server, ip: str, port: int, tls: JobCertificate | None
 
 
 def check_port(ip: str, port: int) -> None:
-    """Raise like `bind` if the port cannot be bound."""
+    """Check that a port can be bound, and raise the same error as `bind` if it cannot."""
     try:
         socket.create_server((ip, port)).close()
     except OSError as error:

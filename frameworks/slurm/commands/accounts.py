@@ -1,4 +1,4 @@
-"""Roles as the caller's accounts, for sacctmgr and sshare."""
+"""Present the caller's roles as Slurm accounts, for sacctmgr and sshare."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reach the cluster with the right identity and within Slurm's time limits."""
+"""Connect the Slurm commands to the master, with the right identity and timeouts."""
 
 from __future__ import annotations
 
@@ -21,9 +21,11 @@ from mesos_py.errors import Unavailable
 
 T = TypeVar("T")
 
-# A query must fail within 8 s, including the start of Python on a busy machine.
+# The timeout for read-only commands. They must fail within 8 s, including Python's start-up on a
+# busy machine.
 _QUERY_S = 6.0
-# Tools repeat a failed query but not a failed sbatch, so a change outlasts a failover.
+# Timeouts for commands that change jobs, overall and while connections are refused. They are long
+# enough for a master failover, because workflow tools do not retry a failed sbatch.
 _CHANGE_S, _REFUSED_CHANGE_S = 60.0, 20.0
 _RETRY_S = 0.25
 
@@ -50,10 +52,10 @@ def session(
     *,
     changes: bool = True,
 ) -> Iterator[tuple[JobClient, T]]:
-    """Yield a client and the result of a first, repeatable call. Raises Unavailable.
+    """Connect to the master, and yield the client and the result of a first, idempotent call.
 
-    The client gives up at once on a master that refuses its first connection, as one does while
-    it restarts, so that call is repeated here.
+    `JobClient` fails at once if its first connection is refused, which happens while a master
+    restarts. This function therefore retries the first call. Raises Unavailable.
     """
     connect = JobClient.for_own_submission if _is_own(ids) else JobClient
     end_s = time.monotonic() + (_REFUSED_CHANGE_S if changes else _QUERY_S)
@@ -72,7 +74,7 @@ def session(
 
 
 def query(call: Callable[[JobClient], T], ids: Sequence[JobId] | None = None) -> T:
-    """Return the result of a call that changes nothing."""
+    """Connect to the master, and return the result of a read-only call."""
     with session(call, ids, changes=False) as (_, result):
         return result
 
@@ -86,9 +88,10 @@ def listing(
     since: float | None = None,
     until: float | None = None,
 ) -> Listing:
-    """List submissions, leaving to the master the filters that have a single value.
+    """List submissions. The master applies only the filters that have a single value.
 
-    This replaces the `user` option with the names under which those users' jobs run.
+    As a side effect, this replaces the `user` option with the names under which those users' jobs
+    run.
     """
     check_clusters(options)
     if "me" in options:
@@ -123,7 +126,11 @@ def login() -> str:
 
 
 def users(client: JobClient, text: str) -> list[str]:
-    """Return the names in a list of users. The caller's name includes the identity's user."""
+    """Convert a comma-separated list of user names or UIDs to names.
+
+    If the list includes the caller, add the default user of the caller's identity, which the
+    caller's jobs run as.
+    """
     names = {_name_of(int(each)) if is_number(each) else each for each in items(text)}
     if login() in names and client.identity.defaults.user:
         names.add(client.identity.defaults.user)
@@ -140,7 +147,7 @@ def allocation(client: JobClient, options: Options) -> Allocation:
 
 
 def nodes(client: JobClient, sample: int = 0) -> list[Node]:
-    """Return the agents or a sample of them, including those that are away and may return."""
+    """Return all agents, or a sample, as Slurm nodes. Disconnected agents are "down"."""
     found = []
     for agent in client.agents(sample=sample, sample_by=["partition"]):
         state = "down" if agent.state != "connected" else "up" if agent.active else "drain"

@@ -2,12 +2,13 @@
 
 from frameworks.slurm.node.host import write_all
 
-# The release of Slurm whose behaviour the commands follow. Clients choose options by this number.
+# The release of Slurm whose behaviour the commands follow. Client tools read this version to decide
+# which options to use.
 VERSION = "22.05.8"
 
 
 def show(lines: list[str]) -> None:
-    """Print a complete answer."""
+    """Print a command's output lines to stdout."""
     if lines:
         write_all(1, "\n".join([*lines, ""]).encode(errors="replace"))
 

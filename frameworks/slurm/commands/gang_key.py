@@ -1,4 +1,4 @@
-"""The key with which the nodes of one job recognize each other."""
+"""The TLS key with which the nodes of one job authenticate each other."""
 
 from datetime import UTC, datetime
 
@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 
 def new_key() -> bytes:
-    """Return a private key and its self-signed certificate, which lasts as long as any job."""
+    """Return a new private key and a self-signed certificate that outlasts any job."""
     key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=job")
     certificate = x509.CertificateBuilder(
         issuer_name=name,

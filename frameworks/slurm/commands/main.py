@@ -1,4 +1,4 @@
-"""The entry point of every command, whose module provides `PARSER`, `USAGE` and `run`."""
+"""The entry point of all Slurm commands. Each has a module with `PARSER`, `USAGE` and `run`."""
 
 import importlib
 import os
@@ -63,7 +63,7 @@ def main(name: str) -> None:
     """Run a command and exit."""
     process.pause_gc()
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    # Fill closed standard streams, so that no other file gets their numbers.
+    # Open /dev/null on any closed standard stream, so that no other file gets descriptor 0, 1 or 2.
     while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
         os.set_inheritable(descriptor, True)
     os.close(descriptor)

@@ -1,4 +1,4 @@
-"""Pack what a task needs to know about the process that submits it."""
+"""Pack the submitter's environment and settings into files for the job's tasks."""
 
 import os
 import sys
@@ -9,7 +9,7 @@ from frameworks.slurm.core.environment import Variables
 
 
 def secret_files(export: str, settings: Variables, own: Variables) -> dict[str, bytes]:
-    """Return the files with the exported variables and with the task's settings."""
+    """Return the secret files that hold the exported environment and the task's settings."""
     exported = environment.select(export, environment.inheritable(own))
     os.umask(umask := os.umask(0o077))
     context = {

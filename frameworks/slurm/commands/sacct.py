@@ -1,4 +1,4 @@
-"""sacct: list active jobs and the history."""
+"""sacct: list active and ended jobs."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ def run(options: Options, operands: list[str]) -> int:
             options.setdefault("user", cluster.login())
     if "allusers" in options:
         options.pop("user", None)
-    # Treat "now" as no limit, or a clock that is behind the master's would hide the newest jobs.
+    # Treat "now" as no limit. Otherwise a local clock that is behind the master's clock would hide
+    # the newest jobs.
     if options.get("endtime", "").lower() == "now":
         del options["endtime"]
     since, until = (

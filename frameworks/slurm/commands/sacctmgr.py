@@ -1,4 +1,4 @@
-"""sacctmgr: list the caller's accounts. It changes nothing."""
+"""sacctmgr: list the caller's accounts. This implementation is read-only."""
 
 from frameworks.slurm.commands import accounts
 from frameworks.slurm.commands.console import show
@@ -17,7 +17,7 @@ _CONDITIONS = {"format": "format", "user": "user", "account": "account", "cluste
 
 
 def run(options: Options, operands: list[str]) -> int:
-    """Print one kind of entity."""
+    """Run `sacctmgr list ENTITY` or `sacctmgr show ENTITY`."""
     verb, what = (each.lower() for each in [*operands, "", ""][:2])
     entity = next((each for each in _FORMATS if what and f"{each}s".startswith(what)), None)
     if verb not in ("list", "show") or entity is None:

@@ -25,7 +25,7 @@ def _read(options: Options, operands: list[str]) -> tuple[bytes, str]:
             raise SlurmError(f"Script arguments not permitted with --wrap option: {operands[0]}")
         return os.fsencode(f"#!/bin/sh\n{options['wrap']}\n"), "wrap"
     if not operands or operands[0] in ("-", "/dev/stdin"):
-        # After a change of user, /dev/stdin can be read but not opened.
+        # Read the open descriptor, because opening /dev/stdin can be denied after `su` or `sudo`.
         return sys.stdin.buffer.read(), "stdin" if operands else "sbatch"
     name = operands[0]
     paths = [name, *(os.path.join(each, name) for each in os.get_exec_path() if "/" not in name)]
@@ -53,7 +53,10 @@ def _dependencies(client: JobClient, options: Options) -> list[Dependency]:
 
 
 def _wait(client: JobClient, number: int) -> int:
-    """Return the highest exit code. As in Slurm, a job that ends in any other way counts as 1."""
+    """Wait for a job or array, and return its highest exit code.
+
+    As in Slurm, a job that does not exit normally counts as exit code 1.
+    """
     from frameworks.slurm.core import jobs
 
     process.resume_gc()
@@ -64,7 +67,7 @@ def _wait(client: JobClient, number: int) -> int:
 
 
 def run(given: Options, operands: list[str]) -> int:
-    """Submit a job, print its number and perhaps wait for it."""
+    """Submit a job and print its number. With `--wait`, also wait for the job to end."""
     own, (text, name) = host.own_variables(), _read(given, operands)
     script.check(text)
     if b"\n#PBS" in text and b"\n#SBATCH" not in text:
@@ -92,8 +95,8 @@ def run(given: Options, operands: list[str]) -> int:
         )
         show([f"{'' if 'parsable' in options else 'Submitted batch job '}{receipt.number}"])
         for warning in receipt.warnings:
-            # Skip warnings about the grace period, which the user did not choose. Snakemake reads
-            # stderr together with the job number.
+            # Skip warnings about the grace period, which the user did not choose. Extra output can
+            # confuse Snakemake, which reads stderr together with the job number.
             if not warning.startswith("kill_grace"):
                 complain("sbatch", warning, "warning")
         return _wait(client, receipt.number) if "wait" in options else 0

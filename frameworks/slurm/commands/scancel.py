@@ -19,7 +19,7 @@ USAGE = "[OPTIONS] [JOB_ID[_TASK_ID]...]"
 
 
 def _carrier(options: Options) -> int | None:
-    """Return the signal for the launcher, or None to cancel."""
+    """Return the signal to send to the job's launcher process, or None to cancel the job."""
     if signals.number_of(options.get("signal", "KILL")) == signals.NUMBERS["KILL"]:
         return None
     target = signals.SHELL if "batch" in options else signals.STEPS
@@ -27,13 +27,14 @@ def _carrier(options: Options) -> int | None:
 
 
 def run(options: Options, operands: list[str]) -> int:
-    """Act on each job that has one of the IDs and passes the filters."""
+    """Cancel or signal each job that matches the given IDs and filters."""
     ids = job_ids.parse(" ".join(operands)) or None
     if ids is None and options.keys().isdisjoint({*jobs.FILTERS, "me"}):
         raise SlurmError("No job identification provided")
     options = defaults.apply("SCANCEL", os.environ, options)
     carrier = _carrier(options)
-    # Without access control, a bare filter would also cancel the jobs of other users.
+    # Default to the caller's own jobs, except for root. On a cluster without ACLs, a filter alone
+    # would also cancel other users' jobs.
     if ids is None and os.geteuid():
         options.setdefault("user", cluster.login())
     errors = []
@@ -42,7 +43,8 @@ def run(options: Options, operands: list[str]) -> int:
         chosen: dict[int, list[int]] = {}
         for job in jobs.matching(jobs.of_listing(listing, ids), options):
             chosen.setdefault(job.submission.number, []).append(job.record.index)
-        # Newest first, so that neither waiting jobs nor dependents start in the meantime.
+        # Go from newest to oldest, so that cancelling an older job does not let a queued or
+        # dependent job start before its own cancellation.
         for number in reversed(chosen):
             indices = ranges.ids_text(chosen[number])
             try:

@@ -1,4 +1,4 @@
-"""srun: start tasks in the surrounding job, or else through `mesos-py run`."""
+"""srun: start tasks in the current job, or through `mesos-py run` if called outside of a job."""
 
 from __future__ import annotations
 
@@ -55,7 +55,8 @@ def run(options: Options, argv: list[str]) -> int:
     own = host.own_variables()
     is_inside = environment.JOB_DIRECTORY in own
     misplaced = _ONLY_OUTSIDE if is_inside else _ONLY_INSIDE
-    # A profile sets these variables for every srun call, inside and outside of jobs.
+    # Ignore SLURM_* variables for options that do not apply here. A shell profile sets them for
+    # every srun call, both inside and outside of jobs.
     options = {k: v for k, v in defaults.read("SLURM", own).items() if k not in misplaced} | options
     if refused := options.keys() & misplaced:
         place = "inside" if is_inside else "outside of"

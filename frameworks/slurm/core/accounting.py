@@ -1,4 +1,4 @@
-"""Jobs as sacct prints them."""
+"""Format jobs for the output of sacct."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Turn the size options into a number of equal nodes that the cluster can provide."""
+"""Convert Slurm's resource options to a number of equally sized nodes that fit the cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SAMPLE = 16
 
 
 class Allocation(NamedTuple):
-    """A job's nodes and tasks, the size of each node, and the agents that it may use."""
+    """A job's node count and task count, the resources per node, and the eligible agents."""
 
     nodes: int
     tasks: int
@@ -29,7 +29,7 @@ class Allocation(NamedTuple):
 
 
 def default_mem_per_cpu(nodes: list[Node]) -> int:
-    """Return the most memory per CPU with which jobs can still use every CPU of these nodes."""
+    """Return the default MB per CPU: the most that still lets jobs use every CPU of `nodes`."""
     shares = [int(node.room.mem / node.room.cpus) for node in nodes if node.room.cpus >= 1]
     return min(_MAX_DEFAULT_MB_PER_CPU, *shares) if shares else _MB_PER_CPU_WITHOUT_AGENTS
 
@@ -41,7 +41,7 @@ def _default_mem(cpus: float, nodes: list[Node]) -> float:
 
 
 def task_count(options: Options, nodes: int) -> int:
-    """Return the number of tasks that the options ask for, or 0 if they leave it open."""
+    """Return the number of tasks that the options ask for, or 0 if it is unspecified."""
     per_node, per_gpu = (values.count(options, f"ntasks-per-{each}") for each in ("node", "gpu"))
     gpus = values.gpus(options, "gpus")[1] or _gpus_per_node(options) * nodes
     per_task = values.gpus(options, "gpus-per-task")[1]
@@ -54,7 +54,7 @@ def _gpus_per_node(options: Options) -> int:
 
 
 def gpu_count(options: Options, nodes: int, tasks_here: int) -> int:
-    """Return the GPUs that one of `nodes` needs for its tasks."""
+    """Return the number of GPUs for a node that runs `tasks_here` tasks, out of `nodes` nodes."""
     per_gpu = values.count(options, "ntasks-per-gpu")
     return max(
         _gpus_per_node(options),
@@ -65,7 +65,7 @@ def gpu_count(options: Options, nodes: int, tasks_here: int) -> int:
 
 
 def _size(options: Options, nodes: int, tasks: int) -> Size:
-    """Return the size of each node, with no memory unless the options give an amount."""
+    """Return the resources for each node. The memory is 0 unless an option sets it."""
     here = -(-tasks // nodes)
     gpus = gpu_count(options, nodes, here)
     for name in ("cpus-per-gpu", "mem-per-gpu"):
@@ -104,7 +104,7 @@ def _node_counts(options: Options, choice: Choice) -> range:
 
 
 def allocate(options: Options, cluster: list[Node]) -> Allocation:
-    """Choose the fewest nodes that hold a job. Raises SlurmError if the job could never start."""
+    """Choose the fewest nodes that fit a job. Raises SlurmError if the job could never start."""
     _refuse_several(options, ("cpus-per-task", "cpus-per-gpu"))
     choice = Choice(options, cluster)
     for nodes in (counts := _node_counts(options, choice)):
@@ -115,7 +115,8 @@ def allocate(options: Options, cluster: list[Node]) -> Allocation:
             if room := _whole_agents(choice, fitting, nodes):
                 base = room if "exclusive" in options else size
                 return Allocation(nodes, tasks, base._replace(mem=size.mem or room.mem), choice)
-        # A cluster without agents may be starting or scaling up, so the job can wait.
+        # A cluster without agents may be starting or scaling up, so queue the job instead of
+        # rejecting it.
         elif len(fitting) >= nodes or not cluster:
             mem = size.mem or _default_mem(size.cpus, fitting)
             return Allocation(nodes, tasks, size._replace(mem=mem), choice)
@@ -134,10 +135,11 @@ def allocate_from_sample(options: Options, list_nodes: Callable[[int], list[Node
     The result's `choice.nodes` may be incomplete.
     """
     if not _needs_every_node(options):
-        # Only the whole cluster can prove that a job could never start.
+        # If the job does not fit the sample, retry with all nodes before rejecting the job.
         with contextlib.suppress(SlurmError):
             allocation = allocate(options, list_nodes(SAMPLE))
-            # A wider job might fit on fewer nodes, if the sample has left out large ones.
+            # Trust the result only up to SAMPLE nodes. Beyond that, the job might fit on fewer
+            # nodes by using large agents that the sample omits.
             if allocation.nodes <= SAMPLE:
                 return allocation
     return allocate(options, list_nodes(0))
@@ -153,7 +155,10 @@ def _needs_every_node(options: Options) -> bool:
 
 
 def _whole_agents(choice: Choice, fitting: list[Node], nodes: int) -> Size | None:
-    """Restrict a job to agents of the most common size, because a task's size is fixed."""
+    """Restrict a job that takes whole nodes to agents of the most common size. Return that size.
+
+    One size must be chosen because a task's resources are fixed at submission.
+    """
     sizes = Counter(node.room for node in fitting)
     working = Counter(node.room for node in fitting if node.state == "up")
     enough = sorted(size for size, count in sizes.items() if count >= nodes)

@@ -9,7 +9,10 @@ from frameworks.slurm.core.options import Options
 
 
 def run_options(options: Options, allocation: Allocation) -> list[str]:
-    """Return options that make each task an instance with its share of a node."""
+    """Return `mesos-py run` options that run each Slurm task as one instance.
+
+    Each instance gets an equal share of its node's resources.
+    """
     nodes, tasks, size, choice = allocation
     per_node = -(-tasks // nodes)
     if size.gpus % per_node:

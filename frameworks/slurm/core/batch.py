@@ -15,7 +15,8 @@ from frameworks.slurm.core.script import IGNORED, MEMORY
 Outcome = Literal["success", "failure", "any"]
 _OUTCOMES: dict[str, Outcome] = {"afterok": "success", "afternotok": "failure", "afterany": "any"}
 _DEFAULT_NOTICE_S = 60
-# Slurm checks time limits this often, so programs expect this long to install a signal handler.
+# Slurm checks time limits at this interval. Programs therefore expect at least this much time to
+# install a handler before the `--signal` warning arrives.
 _STARTUP_S = 30
 _SHOWN = "partition comment output error chdir constraint nodelist exclude cpus-per-task exclusive"
 _COPIED = (
@@ -47,7 +48,7 @@ def dependencies(options: Options) -> list[tuple[Outcome, str]]:
 
 
 def _notice(text: str) -> tuple[int, int]:
-    """Return the carrier signal and the seconds in `[B:]SIG[@SECONDS]`."""
+    """Parse `--signal=[B:]SIG[@SECONDS]` into the signal for the launcher and the seconds."""
     flag, _, rest = text.rpartition(":")
     name, has_time, seconds = rest.partition("@")
     if flag.upper() not in ("", "B") or (has_time and not values.is_number(seconds)):
@@ -61,7 +62,7 @@ def _may_requeue(options: Options) -> bool:
 
 
 def open_mode(options: Options) -> str:
-    """Return `append` or `truncate`."""
+    """Return the value of `--open-mode`, expanded to "append" or "truncate"."""
     text = options.get("open-mode", "truncate")
     for mode in ("append", "truncate"):
         if text and mode.startswith(text.lower()):
@@ -70,7 +71,7 @@ def open_mode(options: Options) -> str:
 
 
 def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
-    """Return the job file, without its command."""
+    """Return the job definition for sbatch's options, without the `command` field."""
     job: dict[str, object] = {
         "name": printable(options["job-name"]),
         "cpus": allocation.size.cpus,
@@ -78,7 +79,8 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
         "gpus": int(allocation.size.gpus),
         "kill_grace": f"{signals.KILL_WAIT_S}s",
         "rerun": _may_requeue(options),
-        # Never pause, because scripts compute their remaining time from the wall clock.
+        # Never let the master pause the job, because scripts compute their remaining time from the
+        # wall clock.
         "pausable": False,
         **allocation.choice.fields(),
     }
@@ -107,7 +109,10 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
 
 
 def details(options: Options, allocation: Allocation, command: str) -> dict[str, str]:
-    """Return what queries show beyond the submission. Keep it short: every listing has it."""
+    """Return the Slurm-specific values to store with a submission, for squeue and sacct.
+
+    Keep the result small, because every listing of submissions includes it.
+    """
     found = {name: options[name] for name in (*_SHOWN.split(), "array") if name in options}
     optional = {
         "command": command,

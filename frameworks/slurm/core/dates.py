@@ -1,4 +1,4 @@
-"""Slurm's notations for points in time, in the local time zone."""
+"""Parse and format Slurm's timestamps, in the local time zone."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def _local(unix_s: float) -> datetime:
 
 
 def date_text(unix_s: float | None, missing: str = "Unknown") -> str:
-    """Return `YYYY-MM-DDTHH:MM:SS`."""
+    """Format a Unix time as `YYYY-MM-DDTHH:MM:SS`, or return `missing` for None."""
     return missing if unix_s is None else _local(unix_s).isoformat(timespec="seconds")
 
 

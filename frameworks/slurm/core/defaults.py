@@ -21,7 +21,8 @@ _SUPPORTED = {
     "SQUEUE": "account array format format2:Format names:name partition sort states:state "
     "users:user",
 }
-# These names are listed, because scripts have variables of their own such as SBATCH_OPTIONS.
+# Slurm's variables that are rejected as unsupported. Other unknown names are ignored, because
+# scripts define their own variables, such as SBATCH_OPTIONS.
 _REFUSED = {
     "SBATCH": "batch burst-buffer clusters container core-spec distribution gpu-bind gpu-freq "
     "gres-flags input mem-bind network no-kill overcommit reservation spread-job threads-per-core",
@@ -38,7 +39,7 @@ def _variable(prefix: str, word: str) -> str:
 
 
 def read(prefix: str, variables: Mapping[str, str]) -> Options:
-    """Return the options that variables set. Raises SlurmError for an unsupported variable."""
+    """Return the options set by environment variables. Raises SlurmError if one is unsupported."""
     for word in _REFUSED.get(prefix, "").split():
         if value := variables.get(name := _variable(prefix, word)):
             raise SlurmError(f"variable {name}={value} is not supported by mesos-py; unset it")
@@ -51,6 +52,6 @@ def read(prefix: str, variables: Mapping[str, str]) -> Options:
 
 
 def apply(prefix: str, variables: Mapping[str, str], given: Options) -> Options:
-    """Return the options of the command line, completed from variables."""
+    """Return the command-line options in `given`, with defaults from environment variables."""
     replaced = _LAYOUTS if given.keys() & _LAYOUTS else ()
     return {k: v for k, v in read(prefix, variables).items() if k not in replaced} | given

@@ -1,14 +1,15 @@
-"""The variables of a job, and the files that carry them from sbatch to the launcher."""
+"""A job's environment variables, and the files that carry them from sbatch to the job's node."""
 
 from frameworks.slurm.core import ranges
 from frameworks.slurm.core.errors import invalid
 
 Variables = dict[str, str]
 
-# The secret files, relative to the sandbox. They are separate because equal files are stored once.
+# The secret files, relative to the sandbox. Separate files let the scheduler deduplicate a script
+# or environment that many jobs share.
 SCRIPT_FILE, ENVIRONMENT_FILE = "slurm_script", "slurm_environment"
 SETTINGS_FILE, KEY_FILE = "slurm_settings", "slurm_key"
-# srun finds its job through these variables, because Snakemake removes those of Slurm.
+# srun finds its job through these variables, because Snakemake removes the SLURM_* variables.
 JOB_DIRECTORY, IN_STEP = "MESOS_PY_SLURM_JOB", "MESOS_PY_SLURM_STEP"
 CLUSTER = "mesos-py"
 
@@ -21,15 +22,17 @@ _OF_TASK = (
     "PY_INSTANCE PY_ATTEMPT PY_SUBMISSION PY_RESTARTS PY_SCHEDULED_TIME PY_DEVICE PY_LOCAL_RANK "
     "PY_LOCAL_SIZE PY_HOST PY_LEADER_ PY_PEERS PY_SLURM_ PY_FILES_URL DIRECTORY SLAVE_ID"
 )
-# Prefixes of the variables that describe the submitting job rather than the new one.
+# When a job calls sbatch, the new job does not inherit variables with these prefixes, because they
+# describe the calling job.
 _NOT_INHERITED = (
     *(f"SLURM_{each}" for each in _OF_SLURM.split()),
     *(f"MESOS_{each}" for each in _OF_TASK.split()),
     *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"),
 )
-# The agent's values of these variables are only defaults.
+# For these variables, the submitter's value overrides the agent's value.
 _DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "MESOS_PY_MASTER")
-# Agent variables to hide. Slurm does not set them, and servers and compilers read them as settings.
+# Variables that the agent sets but scripts must not see. Slurm does not set them, and servers and
+# compilers would mistake them for settings.
 _HIDDEN = ("HOST", "PORT", "PORT0", "PORTS")
 
 
@@ -79,10 +82,10 @@ def select(export: str, own: Variables) -> Variables:
 
 
 def inheritable(own: Variables) -> Variables:
-    """Return variables without those that belong to the surrounding job."""
+    """Return the variables that a new job may inherit, omitting the current job's own variables."""
     found = {name: value for name, value in own.items() if not name.startswith(_NOT_INHERITED)}
     if "MESOS_SANDBOX" in own:
-        # A task's temporary directory is deleted when the task ends.
+        # Do not pass on this task's TMPDIR, which is deleted when the task ends.
         found.pop("TMPDIR", None)
     return found
 
@@ -93,7 +96,7 @@ def visible(task: Variables) -> Variables:
 
 
 def merge(task: Variables, exported: Variables) -> Variables:
-    """Combine the agent's variables with the submitter's."""
+    """Merge the agent's and the submitter's variables. The agent wins, except for _DEFAULTS."""
     task = visible(task)
     return task | exported | {name: v for name, v in task.items() if name not in _DEFAULTS}
 
@@ -124,5 +127,5 @@ def of_job(settings: Variables, task: Variables, hosts: list[str]) -> Variables:
 
 
 def prefixed(values: dict[str, object]) -> Variables:
-    """Return values as variables whose names begin with `SLURM_`."""
+    """Convert `values` to environment variables, adding the prefix `SLURM_` to each name."""
     return {f"SLURM_{name}": str(value) for name, value in values.items()}

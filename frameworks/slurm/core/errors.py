@@ -1,15 +1,19 @@
 """The error that a command prints before it exits with 1."""
 
-# The launcher's note about a job whose script has outlived an OOM kill begins with these words.
+# The prefix of the failure message that the launcher records if any process of the job was
+# OOM-killed.
 OUT_OF_MEMORY = "Out of memory"
 
 
 class SlurmError(Exception):
-    """A refused request. Not a MesosPyError, so that jobs start without importing the SDK."""
+    """An error of a Slurm command.
+
+    This is not a MesosPyError, so that a job's launcher can start without importing the SDK.
+    """
 
 
 class UnknownJob(SlurmError):
-    """A query for a job that does not exist, for which clients expect Slurm's exact words."""
+    """The error for a job that does not exist. Client tools expect Slurm's exact message."""
 
 
 def invalid(option: str, value: str, reason: str) -> SlurmError:

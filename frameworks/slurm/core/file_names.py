@@ -1,11 +1,11 @@
-"""The patterns of `--output` and `--error`."""
+"""Expand the file name patterns of `--output` and `--error`."""
 
 # What Slurm writes for %a outside of an array.
 _NO_TASK = "4294967294"
 
 
 def expand(pattern: str, variables: dict[str, str]) -> str:
-    """Replace `%j`, `%4a` and the like from a task's variables. Unknown letters stay as typed."""
+    """Expand placeholders such as `%j` and `%4a` from `variables`. Unknown ones are kept."""
     if "\\" in pattern:
         return pattern.replace("\\", "")
     job, step = variables.get("SLURM_JOB_ID"), variables.get("SLURM_STEP_ID")
@@ -36,7 +36,7 @@ def expand(pattern: str, variables: dict[str, str]) -> str:
 
 
 def patterns(settings: dict[str, str]) -> tuple[str, str]:
-    """Return the patterns of a batch script's stdout and stderr."""
+    """Return the file name patterns of a batch script's stdout and stderr."""
     output = settings.get("output") or f"slurm-{'%A_%a' if 'array' in settings else '%j'}.out"
     return output, settings.get("error") or output
 

@@ -13,7 +13,7 @@ from frameworks.slurm.core.errors import SlurmError
 
 
 class JobId(NamedTuple):
-    """A number, with any array task IDs and step that follow it."""
+    """A parsed Slurm job ID: the job number, and optional array task IDs and step."""
 
     text: str
     number: int
@@ -22,7 +22,7 @@ class JobId(NamedTuple):
 
 
 def parse(text: str, *, steps: bool = False) -> list[JobId]:
-    """Return the IDs in a list with commas or spaces."""
+    """Parse a list of job IDs that are separated by commas or spaces."""
     found = []
     for word in re.findall(r"(?:\[[^\]]*\]|[^,\s])+", text):
         match = re.fullmatch(r"(\d{1,15})(?:_(?:\*|(\d+)|\[([^%]+)(?:%\d+)?\]))?(?:\.(\w+))?", word)
@@ -38,9 +38,10 @@ def parse(text: str, *, steps: bool = False) -> list[JobId]:
 
 
 def task_ids(submission: Submission) -> Sequence[int] | None:
-    """Return the array task ID of each index, or None for a single job."""
+    """Return the array task ID of each index, or None if the submission is not an array."""
     if text := submission.details.get("array"):
-        # Any client can write details, and a bad value must not break everybody's listings.
+        # Ignore an invalid value. Any API client can set `details`, and one bad value must not
+        # break every user's listings.
         try:
             if len(ids := ranges.parse_ids(text.partition("%")[0])) == submission.count:
                 return ids
@@ -50,7 +51,10 @@ def task_ids(submission: Submission) -> Sequence[int] | None:
 
 
 def resolve(job: JobId, submissions: list[Submission]) -> tuple[Submission, Sequence[int]] | None:
-    """Find a job among ascending submissions. An array's own number names all its indices."""
+    """Return the submission and indices that a job ID refers to, or None.
+
+    `submissions` must be sorted by number. An array's own number refers to all of its indices.
+    """
     if not (after := bisect_right(submissions, job.number, key=lambda each: each.number)):
         return None
     submission = submissions[after - 1]

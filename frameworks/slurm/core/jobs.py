@@ -1,4 +1,4 @@
-"""The records of submissions as Slurm's jobs, and the filters that select among them."""
+"""Present submissions as Slurm jobs, and filter those jobs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CODES = {
     "OUT_OF_MEMORY": "OOM",
     "NODE_FAIL": "NF",
     "PREEMPTED": "PR",
-    # No job has these states, but filters name them.
+    # Jobs never have these states here, but state filters must accept them.
     "SUSPENDED": "S",
     "CONFIGURING": "CF",
     "BOOT_FAIL": "BF",
@@ -58,7 +58,8 @@ _WAITS = {
     "backoff": "BeginTime",
     "held": "JobHeldUser",
 }
-# Use only reasons that PSI/J knows. An unknown reason makes it stop polling all jobs.
+# Use only reasons that the PSI/J client library knows. An unknown reason makes PSI/J stop polling
+# all jobs.
 _END_REASONS = {
     "FAILED": "NonZeroExitCode",
     "OUT_OF_MEMORY": "NonZeroExitCode",
@@ -72,7 +73,7 @@ class Job:
     """One line of a listing: a job, an array element, or the pending elements of an array.
 
     Attributes:
-        tasks: The array task IDs, which are none for a single job.
+        tasks: The array task IDs. Empty if the job is not an array.
         step: `.batch` in the extra line that sacct prints for the script.
     """
 
@@ -142,13 +143,13 @@ class Job:
 
     @property
     def reason(self) -> str:
-        """One of Slurm's words for why the job waits or has ended."""
+        """Slurm's reason code for why the job is pending or has ended."""
         cause = self.record.cause or ""
         if self.state == "PENDING":
             return _WAITS.get(cause, "None")
         if cause == "dependency":
             return "DependencyNeverSatisfied"
-        # The notes of the launcher begin with this word.
+        # If the launcher cannot start the script, its failure message starts with "cannot".
         if self.state == "FAILED" and (
             cause == "error" or self.record.message.startswith("cannot")
         ):
@@ -157,7 +158,7 @@ class Job:
 
     @property
     def full_reason(self) -> str:
-        """The reason, with the cause of a failed launch."""
+        """The reason code, followed by the error message if the launch failed."""
         reason = self.reason
         return f"{reason}: {self.record.message}" if reason == "JobLaunchFailure" else reason
 
@@ -171,7 +172,7 @@ class Job:
         return self.record.exit_code or int(self.state == "FAILED"), 0
 
     def stream_path(self, stream: int) -> str:
-        """Return the file for stdout (0) or stderr (1), which only jobs from sbatch have."""
+        """Return the path of stdout (0) or stderr (1), or "" if the job is not from sbatch."""
         if not (directory := self.detail("chdir")):
             return ""
         variables = {
@@ -204,13 +205,13 @@ def of_listing(listing: Listing, ids: list[job_ids.JobId] | None = None) -> list
 
 
 def numbers(ids: Iterable[job_ids.JobId], listing: Listing) -> set[int]:
-    """Return the number of each job and array element that `ids` name."""
+    """Return the job numbers of all jobs and array elements that `ids` refer to."""
     found = filter(None, (job_ids.resolve(each, listing.submissions) for each in ids))
     return {submission.number + index for submission, indices in found for index in indices}
 
 
 def fold(jobs: list[Job]) -> list[Job]:
-    """Merge the pending elements of each array into the first of them."""
+    """Merge the pending elements of each array into one line of the listing."""
     kept = []
     first: dict[int, Job] = {}
     for job in jobs:
@@ -225,7 +226,7 @@ def fold(jobs: list[Job]) -> list[Job]:
 
 
 def states(text: str) -> set[str]:
-    """Return the states in a list of names and short codes."""
+    """Parse a comma-separated list of job states, given as names or short codes such as PD."""
     found: set[str] = set()
     for word in items(text):
         named = {name for name, code in CODES.items() if word.upper() in (name, code, "ALL")}
@@ -235,7 +236,8 @@ def states(text: str) -> set[str]:
     return found
 
 
-# How to read each filter's list, and the values of a job that it is compared with.
+# For each filter option, a function that parses the option's value, and a function that returns the
+# job's values to compare.
 _FILTERS: dict[str, tuple[Callable[[str], Iterable[str]], Callable[[Job], Iterable[str]]]] = {
     "state": (states, lambda job: (job.state,)),
     "user": (items, lambda job: (job.submission.user,)),
@@ -248,7 +250,7 @@ FILTERS = frozenset(_FILTERS)
 
 
 def matching(jobs: list[Job], options: Options) -> list[Job]:
-    """Return the jobs that pass every filter among the options."""
+    """Return the jobs that match all filters in `options`."""
     for name, (read, values_of) in _FILTERS.items():
         if name in options:
             wanted = set(read(options[name]))

@@ -1,4 +1,4 @@
-"""Agents as Slurm's nodes, and the options that choose among them."""
+"""Present agents as Slurm nodes, and select nodes by a job's options."""
 
 from __future__ import annotations
 
@@ -28,7 +28,11 @@ class Size(NamedTuple):
 
 
 class Node(NamedTuple):
-    """An agent. `room` is the most that one job can get, and `state` is up, drain or down."""
+    """An agent, presented as a Slurm node.
+
+    `room` is the most resources that one job can get on the agent. `state` is "up", "drain" or
+    "down".
+    """
 
     host: str
     attributes: Mapping[str, str]
@@ -39,17 +43,17 @@ class Node(NamedTuple):
 
     @property
     def partitions(self) -> list[str]:
-        """The default partition, and the one in the agent's attribute."""
+        """The node's partitions: the default, plus the agent's `partition` attribute, if any."""
         own = self.attributes.get("partition", DEFAULT_PARTITION)
         return list(dict.fromkeys((DEFAULT_PARTITION, own)))
 
     def value(self, key: str) -> str | None:
-        """Return the value that a job's `require` sees for a key."""
+        """Return the node's attribute or host name that a placement rule on `key` compares."""
         return self.host if key == "hostname" else self.attributes.get(key)
 
 
 class Choice:
-    """The nodes that a job's options allow, and the same condition as fields of a job file."""
+    """The nodes that a job's options allow. `fields` returns the equivalent placement rules."""
 
     def __init__(self, options: Options, cluster: list[Node]) -> None:
         self._cluster = cluster
@@ -73,12 +77,12 @@ class Choice:
                 self._require_feature(name, model)
 
     def require(self, key: str, allowed: set[str]) -> None:
-        """Keep only the nodes that have one of these values."""
+        """Keep only the nodes whose attribute `key` has one of the `allowed` values."""
         self._allowed[key] = self._allowed.get(key, allowed) & allowed
         self.nodes = [node for node in self.nodes if node.value(key) in allowed]
 
     def fields(self) -> dict[str, object]:
-        """Return `require` and `avoid`, where they are needed."""
+        """Return the job's `require` and `avoid` placement rules, omitting an empty table."""
         require = {key: _pattern(allowed) for key, allowed in self._allowed.items()}
         avoid = {"hostname": _pattern(self._excluded)} if self._excluded else {}
         return {name: table for name, table in (("require", require), ("avoid", avoid)) if table}
@@ -97,12 +101,12 @@ class Choice:
         if len({key for _, key, _ in found}) == 1:
             self.require(found[0][1], {value for _, _, value in found})
         else:
-            # `require` cannot express alternatives across attributes.
+            # `require` cannot express an OR of different attributes, so list the matching hosts.
             self.require("hostname", {host for host, _, _ in found})
 
 
 def _terms(constraint: str) -> list[str]:
-    """Split a constraint into terms that must all hold, each with alternatives between `|`."""
+    """Split `--constraint` into terms that must all hold. A term may have `|` alternatives."""
     terms, parts = [], items(constraint.replace("&", ","))
     for part in parts:
         is_grouped = part[0] == "(" and part[-1] == ")"

@@ -1,6 +1,6 @@
 """Parse command lines by the rules of getopt_long, which Slurm uses.
 
-Importing click would take longer than most of these commands run.
+click is not used, because importing it would take longer than most of these commands take to run.
 """
 
 from __future__ import annotations
@@ -10,18 +10,19 @@ from collections.abc import Iterable
 
 from frameworks.slurm.core.errors import SlurmError
 
-# Values by long name. A flag has the value "".
+# Option values by long option name. An option without an argument has the value "".
 Options = dict[str, str]
 
 
 class Parser:
-    """The options of one command.
+    """A parser for the options of one command.
 
     Args:
-        table: Words such as `t,time=`, which give an optional letter, the long name and any
-            aliases. A final `=` requires a value, `?` allows an attached one, and `+` requires
-            a value and joins repeated ones with commas.
-        has_command: Whether the first operand ends the options.
+        table: Space-separated option specifications. For example, `t,time=` defines `-t` and
+            `--time`. Each lists an optional letter, the long name and any aliases. The suffix `=`
+            requires a value, and `?` allows an optional attached value. The suffix `+` requires a
+            value, and joins the values of a repeated option with commas.
+        has_command: Whether option parsing stops at the first operand.
     """
 
     def __init__(self, table: str, *, has_command: bool = False) -> None:
@@ -87,11 +88,11 @@ class Parser:
 
 
 def items(text: str) -> list[str]:
-    """Split a list with commas, and drop its empty entries."""
+    """Split a comma-separated list, and drop its empty entries."""
     return [each.strip() for each in text.split(",") if each.strip()]
 
 
 def refuse_operands(operands: list[str]) -> None:
-    """Raise SlurmError if a command that takes only options got something else."""
+    """Raise SlurmError if there are operands, for a command that takes only options."""
     if operands:
         raise SlurmError(f"unexpected argument {operands[0]!r}")

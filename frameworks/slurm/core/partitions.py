@@ -1,4 +1,4 @@
-"""Nodes and partitions as sinfo and scontrol print them."""
+"""Format nodes and partitions for the output of sinfo and scontrol."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ _NO_NODE = Node("", {}, "n/a", *[Size(0, 0, 0)] * 3)
 
 
 class _Group(NamedTuple):
-    """The nodes on one line, which agree in every printed field that is not a sum."""
+    """The nodes on one line of sinfo.
+
+    They have equal values in all printed fields except totals.
+    """
 
     partition: str
     nodes: list[Node]
@@ -137,7 +140,8 @@ def lines(nodes: list[Node], options: Options) -> list[str]:
     layout = tables.layout(options, _default_format(nodes, options), _FIELDS)
     shared = [field for field in layout.fields if field not in _SUMS]
     groups: dict[object, _Group] = {}
-    # A line without the partition must count a node once, although it is in two partitions.
+    # A node can be in two partitions. If the output has no partition column, count the node only
+    # once.
     counted: set[object] = set()
     for name, members in by_partition(_matching(nodes, options)).items():
         if "partition" in options and name not in items(options["partition"]):

@@ -1,4 +1,4 @@
-"""Jobs as squeue and `scontrol show job` print them."""
+"""Format jobs for the output of squeue and `scontrol show job`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _gres(job: Job) -> str:
 
 
 def tres(job: Job, unit: str = "") -> str:
-    """Return the resources of all of a job's nodes."""
+    """Format a job's total resources as a Slurm TRES (trackable resources) string."""
     nodes = job.submission.members
     gpus = f"gres/gpu={job.amount('gpus') * nodes}," if job.amount("gpus") else ""
     return f"cpu={job.cpus},{gpus}mem={size_text(job.amount('mem') * nodes, unit)},node={nodes}"

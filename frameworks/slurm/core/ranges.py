@@ -7,7 +7,7 @@ _MAX_HOSTS = 100_000
 
 
 def _span(text: str) -> range:
-    """Return the numbers in `LOW[-HIGH[:STEP]]`, which are none if the text is malformed."""
+    """Return the numbers in `LOW[-HIGH[:STEP]]`, or an empty range if the text is malformed."""
     span, has_step, step = text.strip().partition(":")
     low, has_high, high = span.partition("-")
     words = (low, high if has_high or has_step else low, step if has_step else "1")
@@ -27,7 +27,7 @@ def parse_ids(text: str) -> range | list[int]:
 
 
 def ids_text(ids: range | list[int]) -> str:
-    """Format ascending IDs as ranges. Steps are not used, because submitit cannot parse them."""
+    """Format ascending IDs as ranges, without the `:STEP` syntax, which submitit cannot parse."""
     runs: list[list[int]] = []
     for each in ids:
         if runs and runs[-1][1] == each - 1:
@@ -60,7 +60,7 @@ def parse_hosts(text: str) -> list[str]:
 
 
 def counts_text(counts: list[int]) -> str:
-    """Return a count for each node in the form `2(x3),1`."""
+    """Format per-node counts in Slurm's compressed form, such as `2(x3),1` for [2, 2, 2, 1]."""
     runs: list[list[int]] = []
     for each in counts:
         if runs and runs[-1][0] == each:

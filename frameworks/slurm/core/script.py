@@ -8,7 +8,7 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 IGNORED = ("wckey", "qos", "mail-type", "mail-user", "hint")
 MEMORY = ("mem", "mem-per-cpu", "mem-per-gpu")
-# The options that srun has too.
+# The options that sbatch and srun have in common.
 SHARED = (
     "c,cpus-per-task= n,ntasks= N,nodes= ntasks-per-node,tasks-per-node= ntasks-per-gpu= "
     "cpus-per-gpu= mem= mem-per-cpu= mem-per-gpu= gres= G,gpus= gpus-per-node= gpus-per-task= "
@@ -40,7 +40,7 @@ def check(script: bytes) -> None:
 
 
 def _words(line: str) -> list[str]:
-    """Split a directive at spaces, up to a comment."""
+    """Split an `#SBATCH` line into words, respecting quotes and stopping at a comment."""
     words: list[str] = []
     quote, in_word, chars = "", False, iter(line)
     for char in chars:

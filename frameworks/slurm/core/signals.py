@@ -1,8 +1,9 @@
 """Tell the launcher which processes of a job should get a signal.
 
-The cluster delivers a bare signal to a task, whereas Slurm can address the steps, the script's
-shell or both. A real-time *carrier* signal therefore stands for a target and a signal. Running jobs
-depend on the numbers of the carriers, so their order must not change.
+Slurm can signal a job's steps, the script's shell, or both, but mesos-py delivers only a signal
+number to a task. Each (target, signal) pair is therefore encoded as a *carrier* signal, usually a
+real-time signal, which the launcher decodes. Running jobs depend on the numbers of the carriers, so
+their order must not change.
 """
 
 from frameworks.slurm.core.errors import invalid
@@ -23,7 +24,8 @@ _ALL = [NUMBERS[name] for name in _SUPPORTED.split()]
 FORWARDED = frozenset(_ALL) - {NUMBERS["STOP"]}
 
 PREEMPTION, TERMINATE_STEPS, SUSPEND_STEPS = 35, 36, 37
-# The target and signal for each carrier. A bare SIGTERM is absent, because it ends the job.
+# Maps each signal that the launcher receives to the target and signal to forward. SIGTERM itself
+# has no entry, because it ends the job.
 ROUTES = {
     **{number: (STEPS, number) for number in FORWARDED - {NUMBERS["TERM"]}},
     TERMINATE_STEPS: (STEPS, NUMBERS["TERM"]),

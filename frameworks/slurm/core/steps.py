@@ -16,7 +16,13 @@ _BINDINGS = {"v", "verbose", "rank", "rank_ldom", "core", "thread", "socket", "l
 
 
 class Task(NamedTuple):
-    """A task's node, its rank there, and its positions among the node's GPUs (None for all)."""
+    """The placement of one task of a step.
+
+    Attributes:
+        node: The index of the task's node in the job.
+        local_id: The task's rank on that node.
+        gpus: The indices of the task's GPUs among the node's GPUs, or None for all.
+    """
 
     node: int
     local_id: int
@@ -24,9 +30,10 @@ class Task(NamedTuple):
 
 
 class Placement(NamedTuple):
-    """The tasks in rank order, and the slots that they hold, such as `0:cpu:3` on node 0.
+    """A step's tasks in rank order, and the resources ("slots") that the step holds.
 
-    The slot `0:mem:3:500` stands for 500 MB. It names a CPU of the step in order to be unique.
+    The slot `0:cpu:3` is CPU 3 on node 0. The slot `0:mem:3:500` is 500 MB on node 0, where 3 is
+    one of the step's CPUs and only makes the name unique.
     """
 
     tasks: list[Task]
@@ -34,9 +41,10 @@ class Placement(NamedTuple):
 
 
 class Step:
-    """What one srun call asks of a job, which is given as its `SLURM_*` variables and `mem`.
+    """The resource request of one srun call inside a job.
 
-    Raises SlurmError if the step would not fit even in the idle job.
+    `job` holds the job's `SLURM_*` variables and `mem`. The constructor raises SlurmError if the
+    step would not fit even with no other steps running.
     """
 
     def __init__(self, options: Options, job: Variables) -> None:
@@ -75,7 +83,8 @@ class Step:
         nodes = min(high or available, available)
         tasks = allocation.task_count(options, nodes)
         if not tasks:
-            # A step on some of the nodes gets their share of the job's tasks.
+            # By default, scale the job's task count by the fraction of its nodes that the step
+            # uses.
             tasks = -(-int(job.get("SLURM_NTASKS", len(self._hosts))) * nodes // len(self._hosts))
         nodes = min(nodes, tasks)
         if 0 < values.count(options, "ntasks-per-node") * nodes < tasks:
@@ -98,7 +107,7 @@ class Step:
         return held + wanted <= float(self._job["mem"])
 
     def place(self, taken: set[str]) -> Placement | None:
-        """Place the step beside the slots of other steps, or return None if it has to wait."""
+        """Place the step on resources that are not in `taken`, or return None if it must wait."""
         placement, counts = Placement([], []), list(self._counts)
         for node in self._allowed:
             needs = self._needs(counts[0])
@@ -125,7 +134,7 @@ class Step:
         return gpus if self._options.keys() & GPU_OPTIONS else None
 
     def variables(self, number: int, tasks: list[Task], rank: int) -> Variables:
-        """Return the variables that the task of this rank gets in addition to the job's."""
+        """Return the environment variables that the task of `rank` adds to the job's variables."""
         task, nodes = tasks[rank], sorted({each.node for each in tasks})
         layout = ranges.counts_text(self._counts)
         found: dict[str, object] = {
@@ -148,7 +157,7 @@ class Step:
 
 
 def ineffective(options: Options) -> list[str]:
-    """Return the options of srun that have no effect. Raises SlurmError for a bad binding."""
+    """Return the given srun options that are ignored. Raises SlurmError for a bad --cpu-bind."""
     bindings = set(items(options.get("cpu-bind", "").lower())) - _UNBOUND
     if any(each.removesuffix("s") not in _BINDINGS for each in bindings):
         raise invalid("cpu-bind", options["cpu-bind"], "tasks cannot be bound; use none")

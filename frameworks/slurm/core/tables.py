@@ -1,4 +1,4 @@
-"""Slurm's three kinds of field lists: `%.8i %T`, `JobID:8,State` and `JobID%8,State`."""
+"""Format tables from Slurm's field lists: `%.8i %T`, `JobID:8,State` and `JobID%8,State`."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ class Field(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """Fields, and a template for the `%` operator that makes a line of their values."""
+    """The fields of a table, and a printf-style template that formats their values as one line."""
 
     fields: list[Field]
     template: str
 
     def lines(self, rows: Sequence[object], options: Options) -> list[str]:
-        """Return the header, unless the options turn it off, and a line for each row."""
+        """Return the table's lines: the header, unless `--noheader` is set, and then the rows."""
         titles = [] if "noheader" in options else [tuple(field.title for field in self.fields)]
         cells = zip(*(map(field.value, rows) for field in self.fields), strict=True)
         body = cells if self.fields else [()] * len(rows)
@@ -37,7 +37,7 @@ class Layout(NamedTuple):
 
 
 def _one_line(text: str) -> str:
-    """Keep a line break in a job's name or details from forging another job's line."""
+    """Replace line breaks with spaces, so that a job's name or details cannot forge a row."""
     return text if text.isprintable() else " ".join(text.splitlines())
 
 
@@ -58,7 +58,7 @@ def _cell(right: str, width: str) -> str:
 
 
 def layout(options: Options, default: str, fields: Sequence[Field]) -> Layout:
-    """Read `--Format` or `--format`."""
+    """Parse `--Format` or `--format` into a table layout, or else use `default`."""
     if "Format" in options:
         return _named_layout(options["Format"], fields)
     chosen = []
@@ -84,13 +84,14 @@ def _named_layout(text: str, fields: Sequence[Field]) -> Layout:
         if has_size and (match := re.match(r"(\.?)([0-9]{0,5})(.*)", size)):
             template += _cell(match[1], match[2]) + match[3].replace("%", "%%")
         else:
-            # Slurm lets a long value run into the next one, which breaks clients that split lines.
+            # Always add a space. Slurm lets a long value run into the next column, which breaks
+            # clients that split lines at spaces.
             template += f"%-{_DEFAULT_WIDTH - 1}s "
     return Layout(chosen, template)
 
 
 def sort(rows: list[Any], text: str, fields: Sequence[Field]) -> None:
-    """Sort rows in place by a list of letters such as `P,-i`."""
+    """Sort rows in place by field letters such as `P,-i`, where `-` means descending."""
     for sign, letter in reversed(re.findall(r"([+-]?)([^,])", text)):
         field = _by_letter(letter, fields)
         rows.sort(key=field.order or field.value, reverse=sign == "-")
@@ -105,7 +106,7 @@ class Column(NamedTuple):
 
 
 def columns(text: str, known: Sequence[Column]) -> list[Column]:
-    """Read a list of names or their beginnings, each with an optional `%WIDTH`."""
+    """Parse a list of column names or name prefixes, each with an optional `%WIDTH`."""
     chosen: list[Column] = []
     for entry in items(text.replace(" ", ",")):
         name, has_width, width = entry.lower().partition("%")
@@ -118,7 +119,7 @@ def columns(text: str, known: Sequence[Column]) -> list[Column]:
 
 
 def report(chosen: list[Column], rows: Sequence[object], options: Options) -> list[str]:
-    """Return the lines of a table, which is aligned unless the options make it parsable."""
+    """Return a table's lines, aligned by default, or delimited with --parsable or --parsable2."""
     header = [] if "noheader" in options else [[each.name for each in chosen]]
     body = [[_one_line(str(each.value(row))) for each in chosen] for row in rows]
     if "parsable" in options or "parsable2" in options:

@@ -11,7 +11,7 @@ _KB = {"K": 1, "M": 2**10, "G": 2**20, "T": 2**30}
 
 
 def is_number(text: str) -> bool:
-    """Return whether text is a decimal number of a reasonable length."""
+    """Return whether text is a decimal number of at most 15 digits."""
     return text.isascii() and text.isdigit() and len(text) <= 15
 
 
@@ -42,7 +42,7 @@ def megabytes(option: str, text: str) -> int:
 
 
 def size_text(mb: int, unit: str = "") -> str:
-    """Return a size in a unit, by default the largest one that divides it."""
+    """Format a size in `unit`, which defaults to the largest unit that gives a whole number."""
     if unit:
         return f"{mb * 1024 / _KB[unit]:.2f}".removesuffix(".00") + unit
     unit = next((u for u in "TG" if mb and mb * 1024 % _KB[u] == 0), "M")
@@ -62,7 +62,7 @@ def time_limit(text: str) -> int:
 
 
 def duration_text(seconds: float | None, *, short: bool = False) -> str:
-    """Return `[D-]HH:MM:SS`, or with `short` the form of squeue, which omits leading zeros."""
+    """Format a duration as `[D-]HH:MM:SS`. With `short`, omit leading zeros as squeue does."""
     if seconds is None:
         return "UNLIMITED"
     minutes, second = divmod(int(seconds), 60)
@@ -75,7 +75,10 @@ def duration_text(seconds: float | None, *, short: bool = False) -> str:
 
 
 def gpus(options: Options, name: str) -> tuple[str, int]:
-    """Return the type and count in `[TYPE:]N`, or for `--gres` in `gpu[:TYPE][:N]`."""
+    """Parse a GPU option into (type, count).
+
+    The format is `[TYPE:]N`, or `gpu[:TYPE][:N]` for `--gres`.
+    """
     if (text := options.get(name, "none")).lower() == "none":
         return "", 0
     parts = text.split(":")

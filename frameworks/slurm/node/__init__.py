@@ -1,4 +1,5 @@
 """The code that runs inside a job.
 
-Every job starts the launcher, so the modules that it imports avoid `re`, `typing` and `pathlib`.
+Every job starts the launcher, so the launcher must start quickly. Its modules avoid importing `re`,
+`typing` and `pathlib`.
 """

@@ -1,4 +1,4 @@
-"""The program of each task that srun starts outside of a job, through `mesos-py run`."""
+"""The entry point of each task that srun starts through `mesos-py run`, outside of a job."""
 
 import os
 import sys
@@ -9,7 +9,7 @@ from frameworks.slurm.node import host
 
 
 def main() -> None:
-    """Take on the caller's environment and directory, and become the command."""
+    """Restore the environment and working directory of srun's caller, and exec the command."""
     task = host.own_variables()
     settings = environment.unpack(host.read(environment.SETTINGS_FILE))
     rank = int(task["MESOS_PY_INSTANCE"])

@@ -1,6 +1,7 @@
 """Connections between the nodes of one job.
 
-Both ends prove with TLS that they have the job's own key. A message is a line of JSON.
+Both ends authenticate with mutual TLS, using a key that belongs to the job. A message is a line of
+JSON.
 """
 
 from __future__ import annotations
@@ -15,23 +16,23 @@ from typing import Any
 
 from frameworks.slurm.core import environment
 
-# A request carries a command line and an environment.
+# The limit on a message is high because a request carries a command line and an environment.
 _MAX_LINE = 32 * 2**20
 
 
 class Channel:
-    """An authenticated connection. Its calls raise OSError once the peer has gone."""
+    """An authenticated connection. Its calls raise OSError once the peer has disconnected."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
 
     def post(self, kind: str, value: object = None) -> None:
-        """Queue a small message."""
+        """Queue a small message without waiting for the send buffer to drain."""
         if not self._writer.is_closing():
             self._writer.write(json.dumps([kind, value]).encode() + b"\n")
 
     async def send(self, kind: str, value: object = None) -> None:
-        """Send a message, and wait while the peer is behind."""
+        """Send a message, and wait if the send buffer is full."""
         self.post(kind, value)
         await self._writer.drain()
 
@@ -65,7 +66,10 @@ async def connect(sandbox: str, host: str, port: int) -> Channel:
 async def listen(
     sandbox: str, port: int, handle: Callable[[Channel], Awaitable[None]]
 ) -> asyncio.Server:
-    """Accept the other nodes on every address, because a host's own name may mean loopback."""
+    """Accept connections from the job's other nodes.
+
+    Listen on all interfaces, because the host's own name may resolve to a loopback address.
+    """
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

@@ -1,4 +1,8 @@
-"""Join the nodes of a job. Each member tells the leader on which port it starts tasks."""
+"""Connect the nodes of a multi-node job.
+
+The first node is the leader. Every other node (a member) tells the leader on which port the member
+accepts requests to start tasks.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ _GATHER_S, _JOIN_S, _RESOLVE_S, _RETRY_S = 300, 120, 10, 0.1
 
 
 def gather(task: Variables) -> tuple[list[str], str]:
-    """Wait on the leader for all members, and return the hosts and a list of their ports."""
+    """Wait until all nodes have connected to this leader node. Return their hosts and ports."""
     try:
         members = asyncio.run(_gather(task))
     except OSError as error:
@@ -48,7 +52,7 @@ async def _gather(task: Variables) -> list[tuple[str, int]]:
 
 
 def serve(task: Variables) -> int:
-    """Run tasks for the leader until this member is stopped and those tasks have ended."""
+    """Run tasks for the leader node until this node is told to stop and its tasks have ended."""
     asyncio.run(_serve(task))
     return -signal.SIGTERM
 
@@ -64,7 +68,8 @@ async def _serve(task: Variables) -> None:
         finally:
             running.remove(leader)
 
-    # Tasks get their signals from the leader, so that each signal arrives once.
+    # Do not forward these signals to the tasks. The leader node forwards them, so the tasks would
+    # get each signal twice.
     for number in (signal.SIGTERM, signals.PREEMPTION):
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     server = await channel.listen(task["MESOS_SANDBOX"], 0, run)

@@ -18,7 +18,7 @@ _MARK = "mesos-py-login-environment"
 
 
 def python_command(module: str) -> list[str]:
-    """Return a command that runs `main` of a module beside this one, and starts quickly."""
+    """Return a fast-starting Python command that runs `main` of a module in this package."""
     code = f"import sys; sys.path.append({ROOT!r}); from {__package__}.{module} import main; main()"
     return [sys.executable, "-EPS", "-Xutf8", "-c", code]
 
@@ -30,13 +30,13 @@ def read(path: str) -> bytes:
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write data, which one system call may do only in part."""
+    """Write all of `data`, continuing after partial writes."""
     while data:
         data = data[os.write(descriptor, data) :]
 
 
 def own_variables() -> Variables:
-    """Return the environment of this process, without what Python and libraries have added."""
+    """Return this process's initial environment, without later changes by Python or libraries."""
     try:
         return environment.unpack(read("/proc/self/environ"))
     except OSError:
@@ -67,7 +67,8 @@ def _login_variables(task: Variables) -> Variables:
         shell = ""
     if not shell.endswith("sh"):
         shell = "/bin/sh"
-    # A leading dash makes any shell a login shell. The mark follows what the profile prints.
+    # A leading dash in argv[0] makes any shell a login shell. _MARK separates the profile's output
+    # from the output of `env`.
     argv = [f"-{os.path.basename(shell)}", "-c", f"echo {_MARK}; exec /usr/bin/env -0"]
     try:
         output = subprocess.check_output(
@@ -87,7 +88,7 @@ def enter(directory: str) -> None:
 
 
 def open_output(pattern: str, variables: Variables, mode: str) -> int:
-    """Open the file for a pattern. All writers append, so that they can share one file."""
+    """Open the output file for a name pattern. O_APPEND lets several tasks share the file."""
     path = file_names.path_of(pattern, variables, os.getcwd())
     flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | (os.O_TRUNC if mode == "truncate" else 0)
     try:
@@ -97,7 +98,7 @@ def open_output(pattern: str, variables: Variables, mode: str) -> int:
 
 
 def execute(argv: list[str], variables: Variables) -> None:
-    """Replace this process with a program, or exit with the error number as Slurm's tasks do."""
+    """Exec a program. If that fails, exit with the errno as the exit code, as Slurm does."""
     # Restore the default handlers. Python ignores SIGPIPE and SIGXFSZ, and a shell ignores some
     # signals for background commands.
     for number in (signal.SIGPIPE, signal.SIGXFSZ, *signals.FORWARDED):
@@ -116,7 +117,10 @@ def execute(argv: list[str], variables: Variables) -> None:
 
 
 def fork(streams: list[int]) -> int:
-    """Fork a child with its own process group and these standard streams. Returns 0 in it."""
+    """Fork a child with its own process group and `streams` as its standard streams.
+
+    Returns the child's PID in the parent, and 0 in the child.
+    """
     pid = os.fork()
     try:
         # Both parent and child call setpgid, so that the group exists whichever runs first.
@@ -130,7 +134,7 @@ def fork(streams: list[int]) -> int:
 
 
 def send(pid: int, number: int) -> bool:
-    """Signal a process, or a group if `pid` is negative, and return whether it exists."""
+    """Signal a process, or a process group if `pid` is negative. Return whether that succeeded."""
     try:
         os.kill(pid, number)
     except (ProcessLookupError, PermissionError):
@@ -139,13 +143,16 @@ def send(pid: int, number: int) -> bool:
 
 
 def exit_code(pid: int) -> int | None:
-    """Collect a child that has ended, and return its exit code or its negated signal."""
+    """Reap a child, and return its exit code, -N for signal N, or None if it is still running."""
     ended, status = os.waitpid(pid, os.WNOHANG)
     return os.waitstatus_to_exitcode(status) if ended else None
 
 
 def kill_remains(pid: int) -> None:
-    """Kill the group of an ended child, after a moment for a `tee` to write its last lines."""
+    """Kill what remains of an exited child's process group.
+
+    Wait briefly first, so that a process such as `tee` can write its last lines.
+    """
     deadline_s = time.monotonic() + _LINGER_S
     while send(-pid, 0) and time.monotonic() < deadline_s:
         time.sleep(0.01)
@@ -153,7 +160,7 @@ def kill_remains(pid: int) -> None:
 
 
 def exit_like(code: int) -> None:
-    """Exit with a child's code, or die of its signal if the code is negative."""
+    """Exit with a child's exit code. If the code is -N, kill this process with signal N."""
     if code < 0:
         import resource
 

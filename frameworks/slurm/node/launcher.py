@@ -1,4 +1,4 @@
-"""The program of every sbatch job. It starts the script, and routes signals as Slurm does."""
+"""The main process of every sbatch job. It starts the script, and routes signals as Slurm does."""
 
 import os
 import signal
@@ -13,13 +13,14 @@ from frameworks.slurm.node.registry import Registry
 
 _STOPS = {signal.SIGTERM, signals.PREEMPTION}
 _AWAITED = {*signals.ROUTES, *_STOPS, signal.SIGCHLD}
-# The part of the grace period that a preempted job has between its `--signal` and SIGTERM.
+# How long a preempted job has to save its work between its `--signal` and SIGTERM. This time is
+# part of the grace period.
 _CHECKPOINT_S = 25
 _POLL_S = 0.02
 
 
 class _Supervisor:
-    """The parent of a running script."""
+    """The supervisor of a batch script, which forwards signals and waits for the script to exit."""
 
     def __init__(self, shell: int, registry: Registry, notice: int) -> None:
         self._shell, self._registry, self._notice = shell, registry, notice
@@ -57,7 +58,10 @@ class _Supervisor:
             self._send(signals.EVERYTHING, signal.SIGTERM)
 
     def _send(self, target: str, number: int) -> bool:
-        """Signal each process of a target once, and return whether there was any."""
+        """Signal the steps, the shell or both, as `target` says. Return whether any were running.
+
+        Each process gets the signal only once.
+        """
         if target == signals.SHELL:
             return host.send(self._shell, number)
         steps, is_suspension = self._registry.steps(), number == signal.SIGSTOP
@@ -74,7 +78,10 @@ class _Supervisor:
 
 
 def _script_command(path: str, settings: Variables) -> list[str]:
-    """Name the interpreter as the kernel would, because secrets may be on a noexec mount."""
+    """Return a command that runs the script with the interpreter from its shebang line.
+
+    The script cannot be executed directly, because secret files may be on a noexec mount.
+    """
     try:
         # Make the script executable, because some scripts run themselves, as in `srun $0 worker`.
         os.chmod(path, 0o500)
@@ -119,7 +126,7 @@ def _run(task: Variables) -> int:
 
 
 def _report(task: Variables, reason: str) -> None:
-    """Record why the job has failed, since it may have no output file to say so."""
+    """Report a failure's reason to the job scheduler, because the job may have no output file."""
     import site
 
     sys.stderr.write(f"{reason}\n")
@@ -133,12 +140,13 @@ def _report(task: Variables, reason: str) -> None:
 
 
 def main() -> None:
-    """Run the job, and end in the same way as its script."""
-    # Until the script starts, a request to stop simply kills this process.
+    """Run the job's script, and exit with the script's exit code or signal."""
+    # Block the signals that are forwarded later. SIGTERM stays unblocked, so that a stop request
+    # kills this process if the script has not started yet.
     signal.pthread_sigmask(signal.SIG_BLOCK, signals.ROUTES)
     for number in signals.ROUTES:
-        # Install a no-op handler, because the agent looks for one when it picks a process to
-        # signal.
+        # Install a no-op handler, because the agent looks for a process with a handler when it
+        # delivers a signal.
         signal.signal(number, lambda *_: None)
     task = host.own_variables()
     try:

@@ -4,7 +4,7 @@ import os
 
 from frameworks.slurm.node import host
 
-# The counter's directory and file in cgroup v2 and v1.
+# The mount subdirectory and the file that hold the OOM kill counter, for cgroup v2 and v1.
 _COUNTERS = (("", "memory.events"), ("/memory", "memory.oom_control"))
 
 
@@ -16,9 +16,10 @@ def _read(path: str) -> str:
 
 
 def oom_kills(container_id: str, root: str = "") -> int:
-    """Return the number of OOM kills in this task's cgroup, or 0 if the task has none."""
+    """Return the number of OOM kills in this task's cgroup, or 0 without its own cgroup."""
     for line in _read(f"{root}/proc/self/cgroup").splitlines():
-        # Without isolation, the cgroup is the agent's, and also counts the kills in other tasks.
+        # Use only a cgroup that is named after this container. Without isolation, the task is in
+        # the agent's cgroup, which also counts other tasks' OOM kills.
         parent, own, _ = line.split(":", 2)[2].partition(f"/{container_id}")
         for mount, name in _COUNTERS if own else ():
             words = _read(f"{root}/sys/fs/cgroup{mount}{parent}{own}/{name}").split()

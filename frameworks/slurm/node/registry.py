@@ -1,7 +1,8 @@
 """The files in the sandbox through which the launcher and the srun calls of a job cooperate.
 
-Each running srun keeps a lock on a file that is named after its process and lists its slots.
-The kernel drops the lock when the process ends, so a killed srun frees its slots.
+Each running srun keeps a lock on a file named after its PID. The file lists the step's *slots*,
+which are the CPUs, GPUs and memory that the step holds. The kernel drops the lock when the process
+ends, so a killed srun frees its slots.
 """
 
 import fcntl
@@ -13,7 +14,7 @@ from frameworks.slurm.node import host
 
 
 class Registry:
-    """The description of a job, and its running steps."""
+    """The sandbox files that describe a job and its running srun steps."""
 
     def __init__(self, sandbox: str) -> None:
         self._job, self._steps = f"{sandbox}/slurm_job", f"{sandbox}/slurm_steps"
@@ -31,7 +32,7 @@ class Registry:
         return environment.unpack(host.read(self._job))
 
     def steps(self) -> dict[int, list[str]]:
-        """Return the slots of each running step, by the process ID of its srun."""
+        """Return the resources that each running step holds, by the PID of its srun."""
         found = {}
         for name in os.listdir(self._steps) if os.path.isdir(self._steps) else ():
             try:
@@ -45,7 +46,7 @@ class Registry:
         return found
 
     def __enter__(self) -> None:
-        """Keep other steps from starting."""
+        """Take the lock that keeps other steps from starting."""
         self._counter = os.open(f"{self._steps}.count", os.O_RDWR | os.O_CREAT, 0o600)
         fcntl.lockf(self._counter, fcntl.LOCK_EX)
 
@@ -53,7 +54,10 @@ class Registry:
         os.close(self._counter)
 
     def add_step(self, slots: list[str]) -> int:
-        """Register this process as a step, and return the step's number. Call it inside `with`."""
+        """Register this process as a step, and return the step's number.
+
+        The caller must hold the lock, by using this object in a `with` statement.
+        """
         os.makedirs(self._steps, exist_ok=True)
         held = os.open(f"{self._steps}/{os.getpid()}", os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         host.write_all(held, " ".join(slots).encode())
@@ -63,5 +67,5 @@ class Registry:
         return number
 
     def remove_step(self) -> None:
-        """Delete the file of this process."""
+        """Unregister this process's step by deleting its file."""
         os.unlink(f"{self._steps}/{os.getpid()}")

@@ -21,7 +21,10 @@ _CHUNK = 65536
 
 
 def stand_in(port: int, argv: list[str], variables: Variables, gpus: list[int] | None) -> None:
-    """Run a task on the node in its variables, and exit as the task does. Raises OSError."""
+    """Run a task on the remote node that `variables` names, and exit with the task's status.
+
+    Raises OSError.
+    """
     # Close the other tasks' pipes, which this process inherited because it does not call exec.
     for name in os.listdir("/proc/self/fd"):
         os.closerange(max(3, int(name)), int(name) + 1)
@@ -60,7 +63,7 @@ def _read_input() -> str:
 
 
 def _variables_here(request: dict[str, Any], task: Variables) -> Variables:
-    """Replace the leader's sandbox, devices and temporary directory with those of this node."""
+    """Return a task's environment, with this node's sandbox, GPUs and temporary directory."""
     given: Variables = request["variables"]
     found = environment.merge(task, given) | {environment.JOB_DIRECTORY: task["MESOS_SANDBOX"]}
     if not os.path.isdir(given.get("TMPDIR", "/")):
@@ -69,7 +72,7 @@ def _variables_here(request: dict[str, Any], task: Variables) -> Variables:
 
 
 def _start(request: dict[str, Any], task: Variables) -> tuple[int, list[int]]:
-    """Start a task, and return its process ID and the other ends of its standard streams."""
+    """Start a task, and return its PID and this process's ends of its stdio pipes."""
     theirs, ours = map(list, zip(os.pipe(), os.pipe()[::-1], os.pipe()[::-1], strict=True))
     # Block signals around the fork, because the child has this process's handlers until its exec.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals.FORWARDED)
@@ -90,7 +93,7 @@ def _start(request: dict[str, Any], task: Variables) -> tuple[int, list[int]]:
 
 
 async def run_task(leader: channel.Channel, task: Variables) -> None:
-    """Serve one stand-in until it disconnects."""
+    """Run one task for a `stand_in` process on the leader node, until that process disconnects."""
     pid, (stdin, *outputs) = _start((await leader.receive())[1], task)
     chunks: asyncio.Queue[bytes] = asyncio.Queue()
     ended = asyncio.create_task(_wait(pid))
@@ -124,7 +127,10 @@ async def _wait(pid: int) -> int:
 
 
 async def _feed(leader: channel.Channel, stdin: int, chunks: asyncio.Queue[bytes]) -> None:
-    """Ask for one chunk of input at a time, so that unread input never holds up a signal."""
+    """Copy input from the leader node to the task's stdin.
+
+    Request one chunk at a time, so that unread input cannot delay a signal on the same connection.
+    """
     loop, has_room = asyncio.get_running_loop(), asyncio.Event()
     try:
         leader.post("read")
@@ -149,7 +155,7 @@ async def _report(leader: channel.Channel, outputs: list[int], ended: asyncio.Ta
 
 
 async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.Task[int]) -> None:
-    """Send output until the pipe is closed, or is empty after the task's end."""
+    """Send a task's output to the leader node until EOF, or until drained after the task exits."""
     loop, changed = asyncio.get_running_loop(), asyncio.Event()
     ended.add_done_callback(lambda _: changed.set())
     try:
@@ -167,7 +173,7 @@ async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.
             if not data:
                 return
             await leader.send("output", (stream, b64encode(data).decode()))
-            # A task that prints without pause must not keep signals from being read.
+            # Yield to the event loop, so that continuous output does not delay signal messages.
             await asyncio.sleep(0)
     finally:
         loop.remove_reader(pipe)

@@ -12,11 +12,15 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 
 def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
-    """Store the result of a removed attempt, once it is decided whether the index runs again."""
+    """Store the result of a submission's ended attempt.
+
+    Call this after deciding whether to retry the attempt's index.
+    """
     if (run := job.runs.get(attempt.run)) is None or run.submission is None:
         return
     if job.version_of(attempt).spec.task.gang:
-        # A gang that was not stopped gets its result from `record_verdict`.
+        # Record a gang's result here only if its run was stopped. `record_verdict` handles the
+        # other cases.
         if attempt.index == 0 and run.state == "stopped":
             _store(s, job, attempt, status, "cancelled", "cancelled")
     elif (attempt.run, attempt.revision, attempt.index) in job.retries and run.end_s is None:
@@ -30,7 +34,7 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
 
 
 def record_verdict(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> None:
-    """Store the result of the member that has decided the verdict of a gang."""
+    """Store a gang's result, taken from the member whose exit decided the gang's outcome."""
     if run.submission is not None:
         is_final = run.verdict in (Verdict.SUCCEEDED, Verdict.FAILED)
         _store(s, job, attempt, status, run.verdict if is_final else "pending", _cause_of(status))

@@ -1,4 +1,7 @@
-"""What the scheduler knows after a rewind: a restore, or the acceptance of an outdated registry."""
+"""The job scheduler's state after a *rewind*, which is a return to an older registry.
+
+A rewind happens when an operator restores a backup or accepts an outdated registry.
+"""
 
 from __future__ import annotations
 
@@ -6,21 +9,25 @@ import json
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-# Older releases ignore these records, so they need no new format.
+# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 REWIND_KEY: Final = "jobs/rewind"
 HELD: Final = "jobs/held/"
 
-# Task labels with the facts that an adoption cannot derive from the task.
+# These task labels record a task's revision and port names, which are needed to adopt the task
+# after a registry restore.
 REVISION_LABEL: Final = "mesos_py.job_revision"
 PORTS_LABEL: Final = "mesos_py.job_ports"
-# The `Attempt.version` of an adopted instance that may run another definition than its job has.
+# The `Attempt.version` of an adopted task that may run a definition that the registry has lost.
 UNKNOWN_VERSION: Final = 0
-# The `Run.message` of a run or a scheduled time whose result the rewind has lost.
+# The `Run.message` of a run or a scheduled time whose result a registry restore has lost.
 UNKNOWN_RESULT: Final = "the result is unknown, because the registry was restored or accepted"
 
 
 class Orphan(NamedTuple):
-    """A running task that no record mentions. Release 0.3.0 set no revision and no port names."""
+    """A running task that the registry has no record of.
+
+    Tasks that release 0.3.0 launched have no revision and no port names.
+    """
 
     task_id: str
     framework_id: str
@@ -39,13 +46,13 @@ class Orphan(NamedTuple):
 
 
 class Rewind:
-    """The consequences of the latest rewind.
+    """The state of recovery from the latest rewind, such as a registry restore.
 
     Attributes:
-        id: The rewind that the stored jobs have been adjusted to.
+        id: The ID of the rewind that the stored jobs have been adjusted to.
         hold: Why no job may launch or kill a task now, or "" if there is no hold.
         held_runs: By job ID, the number of the last run that waits for `job start`.
-        orphans: By job name and task ID. An entry counts only while its framework lists the orphan.
+        orphans: Unrecorded tasks by job name and task ID, valid while in `Framework.orphans`.
         alive: The IDs of the stored attempts that agents have reported as running.
     """
 
@@ -61,5 +68,5 @@ class Rewind:
         self.alive: set[str] = set()
 
     def holds(self, job_id: str, run: int) -> bool:
-        """Return whether an active run waits for `job start`."""
+        """Return whether a registry restore has put an active run on hold until `job start`."""
         return run <= self.held_runs.get(job_id, 0)

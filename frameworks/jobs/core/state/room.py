@@ -1,4 +1,4 @@
-"""One framework's view of the agents' free resources, minus the claims of its pending commits."""
+"""One framework's view of the agents' free resources, minus its unconfirmed launches."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _missing_support(task: TaskSpec, agent: AgentInfo) -> str:
 
 
 class Room:
-    """The resources that a role can claim in one `CellView`."""
+    """The free resources that a role can use on each agent in a snapshot of the cluster."""
 
     def __init__(
         self, view: CellView, role: str, commits: Iterable[OpenCommit], previous: Room | None
@@ -58,7 +58,7 @@ class Room:
                     self.take(view.agents[agent_id], claimed)
 
     def copy(self, agents: Iterable[CellAgent] | None = None) -> Room:
-        """Return a room for tentative claims. With `agents`, it is valid only for those agents."""
+        """Return a copy for trial placements. With `agents`, the copy covers only those agents."""
         other = Room(self.view, self.role, (), self)
         other._free = dict(self._free) if agents is None else {a.id: self.free(a) for a in agents}
         return other
@@ -72,12 +72,13 @@ class Room:
     def suits_system_jobs(self, agent: CellAgent) -> bool:
         """Return whether a system job should run on an agent.
 
-        Agents that offer only their GPU surplus are excluded, because a surplus may never appear.
+        GPU agents are excluded if the framework may use only their surplus CPUs and memory, because
+        a surplus may never appear.
         """
         return bool(agent.roles) and not agent.inactive and not self.view.is_surplus(agent)
 
     def attributes(self, agent: CellAgent) -> Mapping[str, str]:
-        """Return the values that placement rules compare."""
+        """Return the agent's attributes, as placement rules see them."""
         found = self._attributes.get(agent.id)
         if found is None or found[0] is not agent.info:
             found = self._attributes[agent.id] = agent.info, attributes_of(agent.info)
@@ -90,7 +91,7 @@ class Room:
         return task.rules.mismatch(self.attributes(agent)) if task.rules else ""
 
     def is_confined_by_image(self, task: TaskSpec) -> bool:
-        """Return whether some agent cannot run a task's image, or lacks a feature that it uses."""
+        """Return whether any agent lacks the image runtime or a feature that a task needs."""
         if not any(needs := (task.runtime, task.features)):
             return False
         if needs not in self._lacking:
@@ -98,7 +99,7 @@ class Room:
         return self._lacking[needs]
 
     def total(self, agent: CellAgent) -> Resources:
-        """Return the resources that the role could use on an agent if it were idle."""
+        """Return the resources that the role could use if the agent were idle."""
         return for_role(agent.total, self.role, refines=True)
 
     def free(self, agent: CellAgent) -> Resources:
@@ -109,11 +110,14 @@ class Room:
         return found
 
     def take(self, agent: CellAgent, resources: Resources) -> None:
-        """Deduct a claim."""
+        """Subtract `resources` from an agent's free resources."""
         self._free[agent.id] = without(self.free(agent), resources)
 
     def release(self, agent: CellAgent, resources: Resources) -> None:
-        """Count resources as free, in a tentative room. Call this before `fitting`."""
+        """Add `resources` to an agent's free resources, in a copy made for trial placements.
+
+        Call this before `fitting`, which caches its result.
+        """
         self._free[agent.id] = (
             without(self.free(agent), Resources({}, resources.ranges)) + resources
         )
@@ -121,7 +125,7 @@ class Room:
     def fitting(self, size: Resources) -> list[CellAgent]:
         """Return the usable agents on which `size` fits.
 
-        The result is cached, so it may include agents that later claims have filled.
+        The result is cached, so it may include agents that later calls to `take` have filled.
         """
         if size not in self._fitting:
             active = (agent for agent in self.view if agent.roles and not agent.inactive)
@@ -129,14 +133,14 @@ class Room:
         return self._fitting[size]
 
     def fits(self, size: Resources) -> bool:
-        """Return whether any usable agent still has room for a size."""
+        """Return whether a task of `size` still fits on any usable agent."""
         agents = self.fitting(size)
         while agents and not usable(self.free(agents[-1])).contains(size):
             agents.pop()
         return bool(agents)
 
     def capacity(self, size: Resources) -> int:
-        """Return how many tasks of a size fit on the usable agents, whatever their rules."""
+        """Return how many tasks of a size fit on the usable agents, ignoring placement rules."""
         return sum(self.slots(agent, size) for agent in self.fitting(size))
 
     def slots(self, agent: CellAgent, size: Resources) -> int:
@@ -146,12 +150,12 @@ class Room:
 
     @cached_property
     def maintenance(self) -> set[Maintenance]:
-        """The distinct periods of the agents' announced maintenance."""
+        """The distinct maintenance windows that are scheduled for the agents."""
         return {maintenance_of(a.unavailability) for a in self.view if a.unavailability is not None}
 
     @cached_property
     def volumes(self) -> Mapping[str, list[CellAgent]]:
-        """The agents that have each of the role's volumes."""
+        """The agents that hold each of the role's volumes, by volume ID."""
         found: dict[str, list[CellAgent]] = {}
         for agent in self.view:
             for volume_id in volumes_in(self.total(agent)) if agent.total.has_volumes else ():

@@ -1,6 +1,6 @@
-"""Secret files that an owner's submissions store only once.
+"""Deduplicated storage for the secret files of one owner's submissions.
 
-A loop that submits 10,000 jobs usually sends the same script and environment with each.
+A loop that submits 10,000 jobs usually sends the same script and environment with every job.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.records import Job, Version
 
-# A smaller file is not worth a record of its own.
+# Smaller files are not deduplicated, because a separate record would save too little.
 _MIN_BYTES: Final = 256
 
 
@@ -28,12 +28,12 @@ def mark(version: Version) -> None:
 
 
 def contents(version: Version) -> dict[str, str]:
-    """Return a version's shared files by key."""
+    """Return the contents of a version's shared files, by registry key."""
     return {key: version.secret_files[path] for path, key in (version.shared_files or {}).items()}
 
 
 class SharedFiles:
-    """The records of the shared files, each of which lasts as long as a job uses it."""
+    """Reference-counted records of shared secret files. A record lasts while any job uses it."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class SharedFiles:
             self._budget.add(version.payer, key, len(data))
 
     def release(self, job: Job) -> None:
-        """Delete the files that only a deleted job has used."""
+        """Drop a deleted job's references, and delete the files that no other job uses."""
         for key in self._used.pop(job, ()):
             self._users[key] -= 1
             if not self._users[key]:

@@ -25,16 +25,21 @@ from mesos_py.security.caller import Caller, Login, Policy
 
 MAX_EVENTS: Final = 20
 MAX_MESSAGE: Final = 400
-# How long the cell stays watched after its last use.
+# How long a framework keeps watching the cell state after a job last needed that state.
 WATCH_LINGER_S: Final = 10.0
 SWEEP_S: Final = 10.0
-# The most submissions that compete for resources at one time, per shape and per framework.
+# How many waiting submissions may compete for resources at once: among submissions with the same
+# requirements (a "shape"), and in a whole framework.
 SHAPE_WIDTH: Final = 16
 FRAMEWORK_WIDTH: Final = 400
 
 
 def _turn_after_restart(job: Job) -> tuple[float, ...]:
-    """Sort services first, then submissions in the order of their queue, and then ended jobs."""
+    """Return the sort key for processing jobs after a scheduler restart.
+
+    Named jobs and running submissions come first, then queued submissions in queue order, and then
+    ended jobs.
+    """
     if job.is_over:
         return 2, max(run.end_s or 0.0 for run in job.runs.values())
     if job.submission is None or job.attempts:
@@ -43,34 +48,37 @@ def _turn_after_restart(job: Job) -> tuple[float, ...]:
 
 
 def _keeps_uploads(job: Job, version: Version) -> bool:
-    """Return whether a version may run again, so that its uploads are worth the user's quota."""
+    """Return whether to keep a version's uploads, which use quota, because it may run again."""
     if job.active_runs or "delete_after" not in job.current.document:
         return True
     has_files, run = bool(version.document.get("files")), job.last_run
     if job.submission is None or run is None:
         return has_files
-    # Keep the uploads for a requeue, which unlike a new submission skips successful indices.
+    # Keep the uploads if the user is likely to requeue the submission. Unlike a new submission, a
+    # requeue can skip the indices that succeeded.
     return run.state != "succeeded" and (has_files or run.succeeded > 0)
 
 
 class State:
-    """The scheduler's state.
+    """The job scheduler's in-memory state.
 
     Attributes:
         jobs: The jobs by name.
-        ended: The charges for the jobs that are over.
-        shape_lines, framework_lines: The waiting submissions; see `submissions.admission`.
+        ended: The storage used by ended jobs that await their `delete_after`.
+        shape_lines, framework_lines: The queues of submissions; see `submissions.admission`.
         frameworks: The frameworks by ID.
-        dirty: The jobs to look at in the next rounds, in order. One with a framework was woken
-            only because that framework saw free room.
-        dependents: The jobs that wait for a change of each job, by its name.
-        readers: The endpoints that templates have read of each job, and the jobs that read them.
+        dirty: The jobs to reconcile in the next rounds, in order. A job maps to a framework if the
+            job was woken only because that framework saw free resources.
+        dependents: For each job name, the jobs to wake when the named job changes.
+        readers: For each job name, the endpoints that templates last read, and the jobs that have
+            those templates.
         gated: The services and system jobs whose updates wait for the jobs in `after`.
-        boosted: The batch jobs that have inherited the rank of a gated job.
-        round: The number of completed rounds, whose writes are all durable.
-        clock_set_s: The earliest monotonic time at which the wall clock's last jump can have been.
-        resumed: Whether it started with stored jobs.
-        on_change: Receives each record that is saved or erased, possibly before it is final.
+        boosted: The batch jobs that have inherited the `Rank` of a job in `gated`.
+        round: The number of completed scheduling rounds, whose writes are all durable.
+        clock_set_s: The monotonic time of the last clock reading before the wall clock last jumped.
+        resumed: Whether the scheduler started with stored jobs.
+        on_change: Called for each record that is saved or erased. The record may still change
+            before it is written.
     """
 
     def __init__(
@@ -131,12 +139,12 @@ class State:
         return self.now.monotonic_s
 
     def save(self, job: Job, part: store.Part | None = None) -> None:
-        """Store a job's own record, or one of its parts."""
+        """Store `part`, such as a version or run, or the job's own record if `part` is None."""
         self.journal.put(store.key_of(job, part), part or job)
         self._on_record_change(job, part)
 
     def erase(self, job: Job, part: store.Part | None = None) -> None:
-        """Delete a job's own record, or one of its parts."""
+        """Delete `part`, such as a version or run, or the job's own record if `part` is None."""
         self.journal.put(store.key_of(job, part), None)
         self._on_record_change(job, part)
 
@@ -154,7 +162,7 @@ class State:
         return self.journal.total_bytes - sum(self.journal.job_bytes[job.id] for job in exempt)
 
     def fixed_ports(self) -> ranges.Ranges:
-        """Return the host ports that any job names. Some may be from a replaced version."""
+        """Return the fixed host ports of all jobs. The cached result may include outdated ports."""
         if self._fixed_ports is None:
             served = (job for job in self.jobs.values() if "ports" in job.current.document)
             named = (port for job in served for port in job.spec.task.fixed_ports)
@@ -168,12 +176,12 @@ class State:
         self.save(job)
 
     def count(self, job: Job, total: str, by: int = 1) -> None:
-        """Add to one of a job's totals, and store the job."""
+        """Increase the counter named `total` in `job.totals`, and store the job."""
         job.totals[total] = job.totals.get(total, 0) + by
         self.save(job)
 
     def wake(self, job: Job, at_s: float | None = None) -> None:
-        """Reconcile a job in the next round, or no later than `at_s`."""
+        """Schedule a job for reconciliation: in the next round, or by `at_s` if that is given."""
         if at_s is None:
             self.dirty[job] = None
         else:
@@ -186,12 +194,12 @@ class State:
             self.timers.set((kind, name), at_s)
 
     def new_task_id(self, job: Job, run: int, index: int) -> str:
-        """Return an ID that no task has had."""
+        """Return a new, unique task ID."""
         self._launches += 1
         return f"{job.task_prefix}{run}.{index}.{self.nonce}{self._launches:x}"
 
     def owner_of(self, version: Version) -> Caller:
-        """Return the owner's current rights."""
+        """Return a `Caller` with the current permissions of a version's owner."""
         return Caller(self.policy, Login(version.owner), "jobs")
 
     def find_framework(self, version: Version) -> Framework | None:
@@ -207,7 +215,10 @@ class State:
         return found
 
     def adopt_framework(self, framework_id: str, account: Account) -> Framework:
-        """Add a framework whose record was lost. It takes no jobs if the account has another."""
+        """Add a framework whose registry record was lost.
+
+        If `account` already has a framework, the added framework takes no new jobs.
+        """
         found = Framework(framework_id, account, retired=account in self._of_account)
         self._add_framework(found)
         self.journal.put(store.FRAMEWORK + found.id, account._asdict() | {"retired": found.retired})
@@ -221,7 +232,7 @@ class State:
         self.remind("connect", framework.id, self.now_s)
 
     def retire_framework(self, framework: Framework) -> None:
-        """Make the account's later jobs use a new framework."""
+        """Stop assigning jobs to a framework. Later jobs of its `Account` get a new framework."""
         if not framework.retired:
             framework.retired = True
             del self._of_account[framework.account]
@@ -240,7 +251,7 @@ class State:
         self.journal.seal()
 
     def set_stale(self, framework: Framework, task_id: str, agent_id: str | None) -> None:
-        """Record that a task must be killed if it returns.
+        """Record that an abandoned task must be killed if it reappears.
 
         If `agent_id` is None, delete the record.
         """
@@ -251,9 +262,9 @@ class State:
         self.journal.put(f"{store.STALE}{framework.id}/{task_id}", agent_id)
 
     def watch(self, version: Version, job: Job | None, *, always: bool = False) -> Room | None:
-        """Return the state of the agents if it is known, and wake `job` when it changes.
+        """Return the agents' free resources, or None if unknown, and wake `job` when they change.
 
-        Without `always`, only changes that may leave room for the job's wants count.
+        Unless `always` is set, the job is woken only if its waiting instances may now fit.
         """
         framework = self.framework_for(version)
         framework.watch_until_s = self.now_s + WATCH_LINGER_S
@@ -266,12 +277,15 @@ class State:
         return framework.room
 
     def demand_changed(self, framework: Framework) -> None:
-        """Declare a framework's needs again soon."""
+        """Schedule an update of the resource demand that a framework declares to the master."""
         self.remind("declare", framework.id, max(self.now_s, framework.declare_s))
         self.sweep_soon(framework)
 
     def sweep_soon(self, framework: Framework) -> None:
-        """Check a framework's doubtful tasks, and whether it is still used, within SWEEP_S."""
+        """Schedule a check of a framework's lost and unstarted tasks within SWEEP_S.
+
+        The check also removes the framework if it is no longer used.
+        """
         self.remind("sweep", framework.id, self.now_s + SWEEP_S)
 
     def sweep_frameworks_of(self, job: Job) -> None:
@@ -281,7 +295,7 @@ class State:
                 self.sweep_soon(framework)
 
     def pin_uploads(self, job: Job) -> None:
-        """Keep the records that stop the master from deleting the job's uploads."""
+        """Update the registry records that stop the master from deleting the job's uploads."""
         stored = () if job.deleting else job.versions.values()
         versions = (each for each in stored if _keeps_uploads(job, each))
         pins = frozenset(f"{store.UPLOAD}{each}/{v.user}" for v in versions for each in v.uploads)

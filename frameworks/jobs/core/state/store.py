@@ -14,8 +14,9 @@ from frameworks.jobs.core.state.submission import Submission
 from mesos_py.errors import InvalidValue
 
 FORMAT: Final = 5
-# Records are written in the lowest format that holds them, so that release 0.3.0 can read them
-# until a job uses something newer. New fields of records name their format in their metadata.
+# Records are written in the oldest storage format that can represent them, so that release 0.3.0
+# can read them until a job uses a newer feature. Each new dataclass field declares its format in
+# its `metadata`.
 _LOWEST_WRITTEN_FORMAT: Final = 3
 _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
@@ -45,7 +46,10 @@ Write: TypeAlias = dict[str, bytes | None]
 
 
 def key_of(job: Job, part: Part | None = None) -> str:
-    """Return the key of a job or of one of its parts. Versions and runs sort by number."""
+    """Return the registry key of a job, or of a `part` of the job such as a version or run.
+
+    The keys of versions and runs sort by number.
+    """
     match part:
         case Attempt():
             suffix = f"/attempt/{part.task_id.removeprefix(job.task_prefix)}"
@@ -82,8 +86,8 @@ def encode(record: object) -> bytes:
 
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
-    """Decode all jobs. Raises InvalidValue for another format or a corrupt record."""
-    # Formats 2 to 5 only added fields.
+    """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
+    # Older formats need no conversion, because formats 2 to 5 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
@@ -108,7 +112,8 @@ def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
 def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
     match kind:
         case "attempt":
-            # Release 0.3.0 stored the grace period of an eviction, which its agent already has.
+            # Release 0.3.0 stored an eviction's grace period. Drop the field, because the task's
+            # agent already has the value.
             values.pop("grace_s", None)
             job.attempts[values["task_id"]] = Attempt(**values)
         case "retry":
@@ -147,7 +152,10 @@ def _format_of(record: object) -> int:
 
 
 def _has_newer_container(version: Version) -> bool:
-    """Return whether a job has a named volume, or `ulimit` on runc, which 0.3.0 cannot parse."""
+    """Return whether a job has container settings that release 0.3.0 cannot parse.
+
+    These settings are named volumes, and `ulimit` on runc.
+    """
     if "image" not in version.document or (container := version.spec.task.container) is None:
         return False
     on_runc = container.type == container.MESOS
@@ -156,13 +164,13 @@ def _has_newer_container(version: Version) -> bool:
 
 
 class Journal:
-    """Changes that have not been written yet, and the size of what is stored.
+    """A buffer of pending registry writes, which also tracks the size of the stored records.
 
     The changes between two calls of `seal` are written atomically. A record is encoded by `seal`,
-    so it may be modified after `put`.
+    so the record may be modified after `put`.
 
     Attributes:
-        changes: The number of sealed groups.
+        changes: The number of atomic groups of changes that `seal` has completed.
         total_bytes: The stored size of everything but the records under SUBMISSIONS.
         job_bytes: The stored size of each job, by ID.
     """
@@ -182,20 +190,26 @@ class Journal:
         return bool(self._group or self._writes)
 
     def put(self, key: str, record: object) -> None:
-        """Store a record, or delete the key if it is None."""
+        """Store a record, or delete the key if `record` is None."""
         self._group[key] = record
 
     def write(self, key: str, record: object) -> None:
-        """Store or delete a record, and seal."""
+        """Store or delete a record, and end the current atomic group of changes."""
         self.put(key, record)
         self.seal()
 
     def size_of(self, key: str) -> int:
-        """Return the sealed size of a record with its key, or 0 if it does not exist."""
+        """Return the bytes of a record plus its key, or 0 if the record does not exist.
+
+        Changes since the last call to `seal` are not included.
+        """
         return self._sizes.get(key, 0)
 
     def seal(self) -> None:
-        """End the current atomic group of changes. The state must be consistent for a restart."""
+        """End the current atomic group of changes.
+
+        Call this only when the records are consistent, because a restart may resume from here.
+        """
         if not self._group:
             return
         if (needed := max(map(_format_of, self._group.values()))) > self._format:
@@ -214,7 +228,7 @@ class Journal:
         last.update(group)
 
     def take(self) -> list[Write]:
-        """Seal, and return the writes since the last call."""
+        """End the current atomic group, and return the writes queued since the last call."""
         self.seal()
         writes, self._writes = self._writes, []
         return writes

@@ -1,6 +1,7 @@
 """The records of a submission, which outlive its job.
 
-A submission is the first run of a batch job. As in `records`, constructor arguments are stored.
+A submission is the first run of a batch job. Fields that are constructor arguments are stored in
+the registry, and fields with `init=False` are not.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ RUN: Final = 1
 
 
 def payer_of(owner: str | None, user: str) -> str:
-    """Name the party whose budget a job uses. Without security, that is the Unix user."""
+    """Return whose storage limit a job counts against: its owner, or else its Unix user."""
     return f"user {user!r}" if owner is None else repr(owner)
 
 
@@ -38,7 +39,7 @@ class Result:
 
 @dataclass(eq=False, slots=True)
 class Submission:
-    """A numbered one-off job. Its index N has the number `number + N`."""
+    """A numbered one-off job. Each index has its own number: index N has `number + N`."""
 
     number: int
     name: str
@@ -50,7 +51,8 @@ class Submission:
     # The resources of each task.
     resources: dict[str, float]
     owner: str | None = None
-    # The number of indices, and of tasks for each index. Only a gang has several members.
+    # `count` is the number of indices. `members` is the number of tasks per index, which exceeds 1
+    # only for a gang.
     count: int = 1
     members: int = 1
     timeout_s: float | None = None
@@ -62,11 +64,13 @@ class Submission:
     is_named: bool = False
     # The dependencies, as (submission number, index or None, outcome). Cleared once all are met.
     after: Sequence[Sequence[Any]] = ()
-    # The credential for the submission's tasks: None if they get none, and "" after the end.
+    # The credential for the submission's tasks: None if no credential was requested, and "" once
+    # the submission has ended.
     token: str | None = field(default=None, repr=False)
     # The hosts of a gang's latest launch, by rank.
     hosts: Sequence[str] = ()
-    # The latest cancellation, which explains the indices that ended without a task.
+    # The time and reason of the latest cancellation, reported for indices that ended without a
+    # task.
     cancel_s: float | None = None
     cancel_cause: str = "cancelled"
     cancel_message: str = ""
@@ -77,12 +81,12 @@ class Submission:
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)
-    # The value of the ledger's change counter when this submission last changed.
+    # The value of the change counter of `Ledger` when this submission last changed.
     stamp: int = field(default=0, init=False)
 
     @property
     def payer(self) -> str:
-        """The party whose budget the submission uses."""
+        """The owner or Unix user whose storage limit the submission counts against."""
         return payer_of(self.owner, self.user)
 
     def restarts(self, index: int) -> int:

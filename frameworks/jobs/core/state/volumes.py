@@ -1,4 +1,4 @@
-"""The records of where each volume is, which outlive the jobs that use the volumes."""
+"""Records of which agent holds each volume. The records outlive the jobs that use the volumes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 from frameworks.jobs.core.state import store
 from mesos_py.errors import InvalidValue
 
-# Older releases ignore these records, so they need no new format.
+# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 VOLUME: Final = "jobs/volume/"
 
 
@@ -21,11 +21,11 @@ class Location:
     """The agent on which an owner's volume exists, or may exist.
 
     Attributes:
-        job: The name of the job that used the volume last. `job_id` and `task_id` go with it.
+        job, job_id, task_id: The job and task that last used the volume.
         size_mb: The volume's size, or 0 if no job has declared the volume.
         label: The label that selects the volume's reservation, if a job made that reservation.
-        used: Whether the volume may hold data. Until then, it may be created again on its agent.
-        is_first_claim: Whether the volume cannot exist if the claim of `task_id` is rejected.
+        used: Whether the volume may hold data. If not, it is safe to create the volume again.
+        is_first_claim: Whether only the launch of `task_id` can have created the volume.
     """
 
     owner: str | None

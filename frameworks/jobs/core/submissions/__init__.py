@@ -1,1 +1,1 @@
-"""What submissions add to batch jobs: a long queue, dependencies, control of indices, a history."""
+"""The features that submissions add to batch jobs: queueing, dependencies, requeues and history."""

@@ -1,9 +1,10 @@
-"""Let only the first of the waiting submissions compete for resources.
+"""Let only the first few waiting submissions compete for resources.
 
-Each competing job costs time whenever the cell changes. But if the first submissions of some size
-find no room, then the next 10,000 of that size find none either. Submissions of one *shape*
-therefore form a line, and only the front of the line keeps its wants. The fronts of a framework's
-lines form a second line, which bounds the cost when every submission has another shape.
+Suppose that 10,000 submissions of one size are waiting. If the first few do not fit, the others do
+not fit either, and trying them all on every cell state change wastes time. Submissions with the
+same requirements (their *shape*) therefore share a queue, and only the jobs at its front try to
+launch. The front jobs of all of a framework's queues enter a second queue, which bounds the cost
+when every submission has a different shape.
 """
 
 from __future__ import annotations
@@ -47,10 +48,11 @@ def _is_committing(s: State, job: Job) -> bool:
 
 
 def _shape(job: Job, want: Want) -> Hashable:
-    """Return everything that decides where and when the master lets a want's tasks start."""
+    """Return a queue key, which is equal for jobs with the same scheduling requirements."""
     spec, task = want.version.spec, want.version.spec.task
     if task.volume or task.rules.max_per:
-        # The job's own tasks or volume may block it, so give the job a line of its own.
+        # This job may be blocked by its own tasks or volume while similar jobs could start, so give
+        # the job its own queue.
         return job.id
     rules = tuple(task.rules.require.items()), tuple(task.rules.avoid.items())
     agents = task.size, rules, task.runtime, task.features, task.gang and (task.gang, len(want))

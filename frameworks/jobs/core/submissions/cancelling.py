@@ -19,7 +19,10 @@ def cancel_all(s: State, job: Job, reason: str, cause: str = "cancelled") -> Non
 
 
 def cancel(s: State, job: Job, chosen: int, reason: str) -> None:
-    """Cancel the indices in `chosen` of an active array. The run is consistent after each write."""
+    """Cancel the indices in the bit set `chosen` of an active array.
+
+    This takes several registry writes, each of which leaves the run consistent.
+    """
     run = job.runs[RUN]
     _note(s, job, reason, "cancelled")
     if fresh := run.fresh_set() & chosen:

@@ -1,4 +1,4 @@
-"""Hold a submission until the submissions in its `after` have ended as it requires."""
+"""Hold a submission until its dependencies have ended with the required outcomes."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from frameworks.jobs.core.state.submission import RUN
 from frameworks.jobs.core.submissions import cancelling
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 
-# The states that meet each outcome.
+# For each outcome that a dependency can require, the final states that satisfy it.
 OUTCOMES: Final = {"success": ("succeeded",), "failure": ("failed", "cancelled"), "any": ENDED}
 _VERBS: Final = {"success": "succeed", "failure": "fail", "any": "end"}
 
 
 def withhold(s: State, job: Job) -> None:
-    """Hold, release or cancel a submission with dependencies."""
+    """Check a submission's dependencies, and hold, release or cancel the submission accordingly."""
     submission, run = job.submission, job.runs.get(RUN)
     if submission is None or not submission.after:
         return
@@ -26,8 +26,8 @@ def withhold(s: State, job: Job) -> None:
         return
     unmet = []
     for number, index, outcome in submission.after:
-        # A dependency that has left the history was met, or this submission would have been
-        # cancelled.
+        # Treat a dependency that was pruned from the history as met. If the dependency had not been
+        # met, this submission would already have been cancelled.
         if (parent := s.ledger.all.get(number)) is None:
             continue
         state = parent.state if index is None else Progress(s, parent).state_of(index)

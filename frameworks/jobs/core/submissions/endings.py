@@ -1,8 +1,8 @@
-"""Record the end of a submission, and keep ended work within its budgets.
+"""Record the end of a submission, and keep ended jobs within their storage limits.
 
 An ended job keeps its definition until its `delete_after`, so that it can run again. A submission's
-results stay for longer, as the history. Neither counts against new work. Instead, the oldest
-entries make room, starting with the owner who stores the most.
+results stay for longer, as the history. Neither can cause new work to be rejected. When storage is
+full, the oldest entries are deleted, starting with the owner who stores the most.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
 from mesos_py.model.job_credentials import TOKEN_PREFIX
 
-# An ID has 32 random bits.
+# A token is made of this many IDs of 32 random bits each, for a total of 256 bits.
 _IDS_PER_TOKEN: Final = 8
 
 
@@ -32,7 +32,7 @@ def activate(s: State, submission: Submission) -> None:
 
 
 def settle(s: State, job: Job) -> None:
-    """End a submission whose last task has gone, and charge a job that is over to its budget."""
+    """End a submission once its run and tasks have ended, and count an ended job's storage."""
     submission, run = job.submission, job.runs.get(RUN)
     is_open = submission is not None and submission.end_s is None
     if is_open and run is not None and run.end_s is not None and not job.has_tasks(run):
@@ -76,7 +76,7 @@ def _keep_definition(s: State, job: Job) -> None:
 
 def _displace(s: State, job: Job) -> None:
     s.ended.discard(job)
-    # A request may have started the job again since its last round.
+    # Check again, because a request may have restarted the job since it was last reconciled.
     if job.is_over:
         jobs.expire(s, job)
         s.journal.seal()

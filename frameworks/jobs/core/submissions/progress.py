@@ -17,9 +17,9 @@ class Progress:
     """A snapshot of one submission.
 
     Attributes:
-        job: The job, until the submission ends.
-        run: The run, while it is active.
-        live: The attempts by index. For a gang, that is the remaining member of the lowest rank.
+        job: The submission's job, or None once the submission has ended.
+        run: The job's active run, or None.
+        live: The attempts by index. A gang is represented by its lowest-ranked live member.
     """
 
     __slots__ = ("_retrying", "is_gang", "job", "live", "run", "submission")
@@ -67,5 +67,5 @@ class Progress:
         return index in self._retrying or run.is_fresh(index)
 
     def counts(self) -> dict[str, int]:
-        """Return the number of indices in each state that occurs."""
+        """Return the number of indices in each state, omitting states without indices."""
         return Counter(map(self.state_of, range(self.submission.count)))

@@ -1,4 +1,4 @@
-"""Run some indices of a run again. This works for any batch job."""
+"""Rerun selected indices of a batch run. This works for any batch job, not only submissions."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ def _failed(run: Run) -> int:
 
 
 def version_for(job: Job, run: Run) -> Version:
-    """Return the version with which indices would run again."""
+    """Return the job version that a rerun of the run's indices would use."""
     return job.versions[run.version] if run.end_s is None else job.current
 
 
 def unsuccessful(job: Job, run: Run) -> int:
-    """Return the index set that has ended without success. Raises Conflict if it is unknown."""
+    """Return a bit set of the indices that ended without success.
+
+    Raises Conflict if those indices cannot be determined.
+    """
     if run.state == "succeeded":
         return 0
     if run.end_s is not None and (job.spec.task.gang or not run.succeeded):
@@ -51,7 +54,7 @@ def check(job: Job, run: Run, chosen: int) -> None:
 
 
 def rerun(s: State, job: Job, run: Run, chosen: int) -> None:
-    """Queue ended indices again, with all their retries. `check` must have passed."""
+    """Requeue ended indices, and reset their retry counts. `check` must have passed."""
     bad, failed = unsuccessful(job, run), _failed(run)
     waiting = run.fresh_set() if run.end_s is None else 0
     if run.end_s is not None:
@@ -89,7 +92,7 @@ def _set_failed(run: Run, failed: int) -> None:
 def void_results(s: State, job: Job) -> None:
     """Reset the results of requeued indices, so that a cancelled index shows no old result.
 
-    This takes a write per index, so it follows the atomic write of the request.
+    This takes one registry write per index, so call it after the request's atomic write.
     """
     run = job.runs.get(RUN)
     if run is None or run.submission is None or run.end_s is not None or run.verdict:

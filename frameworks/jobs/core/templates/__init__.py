@@ -1,1 +1,1 @@
-"""The scheduler's part in templates: it supplies the endpoints, and the agents render."""
+"""Supply the endpoints that job templates use. The agents render the templates."""

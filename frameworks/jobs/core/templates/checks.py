@@ -1,4 +1,4 @@
-"""Check the jobs that a new version's templates name."""
+"""Validate the references to jobs in a new version's templates."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesos_py.model.templates import RESTART
 
 
 def check(s: State, version: Version) -> list[str]:
-    """Refuse templates that would wait or restart forever. Return warnings about the others."""
+    """Reject templates that would wait or restart forever. Return warnings about lesser issues."""
     own = version.spec.name
     if first := _cycle(s, version, lambda each: each.is_required):
         reason = f"would wait for an endpoint of {own!r} before {own!r} starts"
@@ -42,7 +42,10 @@ def _warnings(s: State, version: Version) -> Iterator[str]:
 
 
 def _cycle(s: State, version: Version, counts: Callable[[Read], bool]) -> str:
-    """Return the name of a template whose reads lead back to its own job, or ""."""
+    """Return the name of a template whose references lead back to its own job, or "".
+
+    Only the references for which `counts` returns true are followed.
+    """
     origins = {each.job: each.template.name for each in version.reads if counts(each)}
     queue = list(origins)
     for name in queue:

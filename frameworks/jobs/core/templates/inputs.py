@@ -18,28 +18,28 @@ TOO_LARGE: Final = f"templates: their endpoints exceed {format_size(MAX_ENDPOINT
 
 
 def visible(s: State, version: Version, name: str) -> Job | None:
-    """Return a job whose endpoints the version's owner may see."""
+    """Return the named job if the version's owner may see its endpoints, or else None."""
     job, owner = s.jobs.get(name), s.owner_of(version)
     needed = Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS
     return job if job and all(owner.may(each, job.current.user) for each in needed) else None
 
 
 def endpoints_for(s: State, job: Job, version: Version) -> str:
-    """Return `TaskTemplates.endpoints` for a version, and wake the job when that changes."""
+    """Return `TaskTemplates.endpoints` for a version, and wake the job when they change."""
     names = sorted({each.job for each in version.reads})
     pairs = (f"{json.dumps(name)}:{_read(s, job, version, name)}" for name in names)
     return "{" + ",".join(pairs) + "}"
 
 
 def publish(s: State, job: Job) -> None:
-    """Wake the jobs that have read this job's endpoints, if those have changed since."""
+    """Wake the jobs whose templates use this job's endpoints, if the endpoints have changed."""
     if (read := s.readers.get(job.name)) is not None and read[0] != _instances(job):
         del s.readers[job.name]
         s.dirty.update(read[1])
 
 
 def forget(s: State, job: Job) -> None:
-    """Remove a deleted job from the readers."""
+    """Stop tracking which endpoints a deleted job's templates use."""
     for name, (_, readers) in list(s.readers.items()):
         readers.pop(job, None)
         if not readers:
@@ -78,7 +78,8 @@ def _instances(job: Job) -> str:
     """List the index, host and ports of each ready instance, as JSON."""
     listed = []
     ready = (each for each in job.attempts.values() if each.ready and any(each.ports))
-    # During an update, `endpoint` should choose the successor, which is going to stay.
+    # List an index's newest task first. During an update, the template function `endpoint` then
+    # picks the replacement, not the task that is about to stop.
     for each in sorted(ready, key=lambda each: (each.index, -each.start_s, each.task_id)):
         ports = zip(job.version_of(each).spec.task.ports, each.ports, strict=True)
         listed.append((each.index, each.host, {port.name: n for port, n in ports if n}))

@@ -17,13 +17,13 @@ from mesos_py.v1.scheduler_pb2 import Call, Event
 
 FIRST_RETRY_S: Final = 2.0
 MAX_RETRY_S: Final = 30.0
-# Larger rounds delay the master's other work.
+# The most endpoint data to send in one scheduling round. More would delay the master's other work.
 _ROUND_BYTES: Final = 256 * 1024
 _MESSAGE_BYTES: Final = 1024
 
 
 def send(s: State, job: Job) -> None:
-    """Refresh the job's running tasks that may not have the current endpoints."""
+    """Send the current endpoints to the job's running tasks that may not have them yet."""
     for revision, version in {each.revision: each for each in job.versions.values()}.items():
         if all(each.template.is_fixed for each in version.reads):
             continue
@@ -37,8 +37,8 @@ def _refresh(s: State, job: Job, running: list[Attempt], endpoints: str) -> None
     due: dict[tuple[str, str, str], dict[str, Rendering]] = defaultdict(dict)
     for each in running:
         if (state := each.rendering) is None or state.digest != digest:
-            # Endpoints can return to an earlier value. Include the round in the token, so that a
-            # late response to the earlier refresh is ignored.
+            # Endpoints can return to an earlier value. Include the round number in the token, so
+            # that a late response to the earlier refresh is ignored.
             token = f"{digest}.{s.round}"
             state = each.rendering = Rendering(digest, token, state.problem if state else "")
         if len(endpoints) > templates.MAX_ENDPOINT_BYTES:

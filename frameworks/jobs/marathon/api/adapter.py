@@ -1,4 +1,4 @@
-"""Dispatch /v2 requests. Everything that the adapter holds can be rebuilt from the registry."""
+"""Route Marathon /v2 requests. All of the adapter's state can be rebuilt from the registry."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ _APP: Final = "/apps/(.+)"
 _STATUS: Final = "status status[]"
 _KILL: Final = "force scale wipe"
 
-# The handler and the names of its parameters, by method.
+# Maps each HTTP method to its handler and the space-separated names of its query parameters.
 _Route: TypeAlias = dict[str, tuple[Callable[..., Response | Json], str]]
 
 
 class Adapter:
-    """The Marathon API of one scheduler."""
+    """The Marathon API, served from the state of one job scheduler."""
 
     def __init__(self, s: State, records: Mapping[str, bytes] | None = None) -> None:
         self._store = GroupStore(records)
         self._apps = Apps()
-        # Events cost nothing until the first stream attaches.
+        # Created when the first client opens an event stream, so that unused events cost nothing.
         self._events: Events | None = None
         s.on_change = self._on_change
         self._routes: dict[str, _Route] = {
@@ -92,9 +92,10 @@ class Adapter:
         return self._events.log.count if self._events else 0
 
     def handle(self, call: Call) -> Response | Json:
-        """Answer a request, or return the content of a poll for events. Raises MesosPyError.
+        """Answer a Marathon API request. Raises MesosPyError.
 
-        The reply must not be sent until the writes of the next round are durable.
+        A poll for events returns JSON content instead of a Response. The reply must not be sent
+        until the registry writes of the next scheduling round are durable.
         """
         call.scheduler.read_clock()
         call.store = self._store
@@ -116,7 +117,7 @@ class Adapter:
         return result
 
     def publish(self, call: Call | None = None) -> None:
-        """Add the events of the changes so far. Call it after every round."""
+        """Publish the events for recent changes. Call this after every scheduling round."""
         if self._events is not None:
             self._events.publish(call)
 
@@ -127,7 +128,7 @@ class Adapter:
             if found and (len(found.groups()) < 2 or not _names_app(call, *found.groups())):
                 return route, found.groups()
         if path in ("/info", "/leader"):
-            # The master answers GET itself.
+            # The master serves GET for these paths, so only other methods get here.
             raise not_allowed(call.method, "GET")
         # Reply 404 for unsupported routes, because go-marathon treats any 5xx as a dead server.
         raise Refusal(404, f"{call.method} {shown(call.path)} is not served by mesos-py")

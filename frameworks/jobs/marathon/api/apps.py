@@ -1,4 +1,4 @@
-"""The replies that show apps. Load balancers fetch all apps after every event."""
+"""The routes that read apps. They use a cache, as load balancers fetch all apps on every event."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _EMBEDS: Final = _FAILURES | {
 
 
 def status(job: Job) -> Json:
-    """Return the counts and deployments, which every reply embeds."""
+    """Return an app's task counts and deployments, which every app reply includes."""
     counts = tasks.counts(job, job.attempts.values())
     return {
         **{f"tasks{key.title()}": count for key, count in counts.items()},
@@ -31,7 +31,7 @@ def status(job: Job) -> Json:
     }
 
 
-# The parts of an app that change only with its records.
+# Builders for the parts of an app's JSON that can be cached until the job's records change.
 _PARTS: Final[dict[str, Callable[[Job], Json]]] = {
     "whole": lambda job: definitions.describe(job, job.current) | status(job),
     "public": lambda job: definitions.describe(job, job.current, whole=False) | status(job),
@@ -42,13 +42,13 @@ _PARTS: Final[dict[str, Callable[[Job], Json]]] = {
 
 
 class Apps:
-    """The routes that read apps, with a cache of their encoded parts."""
+    """The routes that read apps, with a cache of each app's encoded JSON."""
 
     def __init__(self) -> None:
         self._cache: dict[Job, dict[str, str]] = {}
 
     def invalidate(self, job: Job) -> None:
-        """Forget a job that has changed."""
+        """Drop the cached JSON of a job that has changed."""
         self._cache.pop(job, None)
 
     def listing(self, call: Call) -> Response:
@@ -86,7 +86,7 @@ class Apps:
         return ",".join(found)
 
     def _part(self, job: Job, name: str) -> str:
-        """Return members of a JSON object, without its braces."""
+        """Return one cached part of an app, as JSON object members without the braces."""
         cached = self._cache.setdefault(job, {})
         if name not in cached:
             cached[name] = encode(_PARTS[name](job))[1:-1]
@@ -94,7 +94,10 @@ class Apps:
 
 
 def app_embeds(call: Call, others: Iterable[str] = ()) -> set[str]:
-    """Read the `embed` values that concern apps. The route reads those in `others` itself."""
+    """Return the request's `embed` values for apps, and warn about unknown values.
+
+    Values in `others` are skipped, because the caller handles them.
+    """
     values = (each.removeprefix("group.") for each in call.values("embed").difference(others))
     given = {each.removeprefix("apps.").removeprefix("app.") for each in values}
     call.warnings += [f"embed: {shown(each)}: is not known" for each in sorted(given - _EMBEDS)]

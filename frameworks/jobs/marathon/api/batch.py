@@ -1,4 +1,4 @@
-"""The changes that one request makes to apps. All are checked before the first is made."""
+"""The app changes of one request. All changes are validated before any is applied."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.v1.jobs_pb2 import Response
 
 MAX_APPS: Final = 200
-# Clients identify a version by its time in milliseconds.
+# The minimum gap between version timestamps. Marathon clients identify a version by its time in
+# milliseconds, so the times must differ.
 _MIN_GAP_S: Final = 0.002
 _ROUTE_WORDS: Final = ("restart", "tasks", "versions")
 
@@ -40,14 +41,15 @@ def name_of(app_id: object) -> str:
 
 
 class Batch:
-    """The changes of a deployment. Plan them, and call `check` and then `commit`.
+    """The changes that make up one Marathon deployment.
 
-    Methods other than `commit` raise MesosPyError. With `keeps_history`, deleted apps are stored
-    for a rollback of their group.
+    Add changes with `put`, `restore` and `delete`, then call `check` and `commit`. Methods other
+    than `commit` raise MesosPyError. With `keeps_history`, deleted apps are stored for a rollback
+    of their group.
 
     Attributes:
         groups: The new record of each changed group, or None to remove the group.
-        enforced: Whether a group's name is the default role of its new apps.
+        enforced: For each group, whether its name is the default role of its new apps.
     """
 
     def __init__(self, call: Call, *, keeps_history: bool = False) -> None:
@@ -78,7 +80,7 @@ class Batch:
         self._deleted.append(self._call.find_to_change(job.name))
 
     def put(self, name: str, given: Json, *, partial: bool = True) -> None:
-        """Plan to create or change an app. A lone `version` restores that version."""
+        """Plan to create or change an app. If only `version` is given, restore that version."""
         call = self._call
         keys = {key for key, value in given.items() if value is not None} - {"id"}
         if keys == {"version"}:
@@ -99,9 +101,10 @@ class Batch:
             self._add(merging.apply_body(call, job, given | {"id": f"/{name}"}, partial=partial))
 
     def restore(self, version: Version, *, keep_tasks: bool = False) -> None:
-        """Plan to return to a version and its count.
+        """Plan to roll an app back to a version, including that version's instance count.
 
-        With `keep_tasks`, the version's tasks also survive a restart that has begun since.
+        With `keep_tasks`, the version's running tasks are kept, even if a later restart has begun
+        to replace them.
         """
         access.require_launch(self._call.state, self._call.caller, version)
         self._causes[version.spec.name] = "rollback"
@@ -141,8 +144,9 @@ class Batch:
             raise invalid(
                 [InvalidValue(field, error.value, error.reason)], f"/{spec.name}"
             ) from None
-        # Force a new revision. Scripts change a label to make Marathon pull an image again. An app
-        # that is created again needs a new version too, so that its group's history shows the gap.
+        # Force a new revision in two cases. A changed label must restart the tasks, because scripts
+        # change labels to make Marathon pull an image again. A re-created app needs a new version,
+        # so that its group's history shows that the app was absent.
         if job.deleting or _is_relabelled(job, proposal.version):
             proposal.version.revision = 0
             access.require_space(call.state, job, proposal.version)
@@ -155,7 +159,8 @@ class Batch:
         created = [each.version for each in changed if _is_new(each.job)]
         new_names = {each.spec.name for each in created}
         for name, record in visible.items():
-            # As in Marathon, an app replaces an empty group. `_check_names` refuses any other.
+            # As in Marathon, a new app replaces an empty group with the same ID. `_check_names`
+            # rejects the app if the group is not empty.
             if record.owner == call.caller.principal and new_names & {name, *parents(name)}:
                 self.groups.setdefault(name, None)
         groups = {name: each for name, each in (visible | self.groups).items() if each}
@@ -194,7 +199,7 @@ class Batch:
         return is_same and deployments.latest(job).phase != "abandoned"
 
     def preview(self) -> list[Json]:
-        """Return the steps that `commit` would start."""
+        """Return the deployment steps that `commit` would start."""
         parts = [Deployment("", "running", STOP, f"/{j.name}", 0, STOP_STEP) for j in self._deleted]
         for job, version, *_ in self._changed():
             action = deployments.action_for(None if _is_new(job) else job.current, version)
@@ -219,7 +224,8 @@ class Batch:
         self._take_over_waiting(new, deployment_id)
         for job in self._deleted:
             self._remove(job, deployment_id, time_s)
-        # Apps that name their service ports come first, so that no other is assigned one of them.
+        # Install the apps with explicit service ports first, so that those ports are not assigned
+        # automatically to other apps.
         for proposal in sorted(new, key=_lacks_service_port):
             self._install(proposal, deployment_id, time_s)
         if self.groups or self._deleted:
@@ -237,14 +243,15 @@ class Batch:
         return deployments.result(deployment_id, time_s)
 
     def _version_time_s(self) -> float:
-        """Return the time that names the new version, or the latest one if none is added."""
+        """Return the new version's timestamp, or the latest version's if nothing has changed."""
         call, now_s = self._call, self._call.state.now.wall_s
         times = [job.current.time_s for job in self.jobs + self._deleted if job.versions]
         times += [each.since_s for name, each in call.groups().items() if name in self.groups]
         is_same = all(changes.is_current(each.job, each.version) for each in self._proposals)
         if is_same and not (self._deleted or self.groups):
             return max(times, default=now_s)
-        # Two requests within a millisecond must not merge into one version of a group.
+        # Pick a later time than the other recent changes. Otherwise two requests in one millisecond
+        # would appear as one version of a group.
         others = [job.current.time_s for job in call.state.jobs.values()]
         others += [each.until_s or each.since_s for each in call.store.records.values()]
         times += [each for each in others if each < now_s + 1]
@@ -252,7 +259,7 @@ class Batch:
 
     @property
     def user(self) -> str:
-        """The Unix user whose apps a caller must be allowed to view to see this deployment."""
+        """The deployment's Unix user. Callers who may view that user's apps see the deployment."""
         users = [each.version.user for each in self._proposals]
         users += [job.current.user for job in self._deleted]
         users += [each.user for each in self.groups.values() if each]
@@ -262,8 +269,8 @@ class Batch:
     def _take_over_waiting(self, new: list[proposals.Proposal], deployment_id: str) -> None:
         """Move the unchanged apps of a superseded deployment into the new one.
 
-        Suppose that `web` waits for a broken `db`, and a second request corrects only `db`. In its
-        old deployment, `web` would have nothing left to wait for.
+        Suppose that `web` waits for a broken `db`, and a second request corrects only `db`. If
+        `web` stayed in the old deployment, it would start without waiting for the corrected `db`.
         """
         changed = {each.job for each in new if each.job.versions}.union(self._deleted)
         superseded = {each["id"] for each in deployments.references(changed)}
@@ -288,7 +295,8 @@ class Batch:
         resume, cause = job not in self._stay_stopped, self._causes.get(job.name, "apply")
         outcome = proposals.install(s, call.caller, proposal, resume=resume, cause=cause)
         if job.current is proposal.version:
-            # The apps of one request share a version name, which also names their group's version.
+            # Give all apps of a request the same version timestamp, which also identifies the
+            # version of their group.
             job.current.time_s = time_s
             s.save(job, job.current)
         deployments.join(call, job, deployment_id, before, self._step(job))
@@ -297,7 +305,8 @@ class Batch:
 
 
 def _is_new(job: Job) -> bool:
-    # Scripts create an app again right after deleting it, while its tasks still drain.
+    # An app that is being deleted counts as new, because scripts re-create an app while its old
+    # tasks are still draining.
     return job.deleting or not job.versions
 
 

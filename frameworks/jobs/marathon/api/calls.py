@@ -1,4 +1,4 @@
-"""A request, the apps that its caller can see, and replies and errors in Marathon's shapes."""
+"""The context of a Marathon API request, and helpers for replies in Marathon's format."""
 
 from __future__ import annotations
 
@@ -25,12 +25,13 @@ from mesos_py.v1.jobs_pb2 import Response
 Json: TypeAlias = dict[str, Any]
 
 MAX_DETAILS: Final = 100
-# One name outside this pattern would make the Python client fail to list any app.
+# Only jobs with such names are shown as apps. A single other name would make Marathon's Python
+# client fail to list any app.
 APP_NAME: Final = re.compile(r"[a-z0-9][^/]*(/[a-z0-9][^/]*)*")
 
 
 class Refusal(HttpRefusal):
-    """An error whose reply has further keys."""
+    """An HTTP error whose JSON reply includes the keys in `content` besides the message."""
 
     def __init__(self, status: int, message: str, **content: object) -> None:
         super().__init__(status, message)
@@ -39,7 +40,7 @@ class Refusal(HttpRefusal):
 
 @dataclass(slots=True)
 class Call:
-    """A request. `warnings` collects what the reply reports in a header."""
+    """A Marathon API request. The entries of `warnings` are returned in a response header."""
 
     scheduler: JobScheduler
     caller: Caller
@@ -59,12 +60,12 @@ class Call:
         return self.scheduler.state
 
     def flag(self, name: str, default: bool = False) -> bool:
-        """Read a boolean parameter in any letter case."""
+        """Read a boolean query parameter, ignoring case."""
         text = (self.query.get(name) or str(default)).lower()
         return fields.choice(name, text, "true", "false") == "true"
 
     def values(self, name: str) -> set[str]:
-        """Read a parameter that may be repeated."""
+        """Return the values of a query parameter that may be repeated."""
         return {each.strip() for each in self.query.get(name, "").split(",")} - {""}
 
     def may_read(self, job: Job) -> bool:
@@ -72,22 +73,22 @@ class Call:
         return access.may_view(self.caller, job.current.user)
 
     def may_list(self, user: str) -> bool:
-        """Return whether the caller may see what a load balancer needs of a user's apps."""
+        """Return whether the caller may see the public fields of a Unix user's apps."""
         return self.caller.may_all(Action.VIEW_CONTAINERS) or access.may_view(self.caller, user)
 
     def apps(self, *, deleted: bool = False) -> list[Job]:
-        """Return the visible apps by name. `deleted` includes those whose tasks are ending."""
+        """Return the visible apps, sorted by name. `deleted` adds apps that are being deleted."""
         jobs = (job for _, job in sorted(self.state.jobs.items()) if deleted or not job.deleting)
         return [job for job in jobs if is_app(job) and self.may_list(job.current.user)]
 
     def get(self, name: str) -> Job | None:
-        """Return a visible app, if there is one."""
+        """Return the named app, or None if it is missing or hidden from the caller."""
         job = self.state.jobs.get(name)
         exists = job and is_app(job) and not job.deleting and self.may_list(job.current.user)
         return job if exists else None
 
     def find(self, name: str) -> Job:
-        """Return a visible app. Raises Refusal."""
+        """Return the named app. Raises Refusal (404) if it is missing or hidden from the caller."""
         if (job := self.get(name)) is None:
             raise unknown("App", f"/{name}")
         return job
@@ -104,7 +105,7 @@ class Call:
         return [job for job in self.apps() if job.name != group and is_within(job.name, group)]
 
     def records(self, group: str = "") -> list[Record]:
-        """Return the visible records of a group and of all that it contains or contained."""
+        """Return the visible current and past records of a group, its subgroups and its apps."""
         inside = (each for each in self.store.records.values() if is_within(each.name, group))
         return [r for r in inside if not (r.is_app and r.name == group) and self.may_list(r.user)]
 
@@ -113,11 +114,11 @@ class Call:
         return {each.name: each for each in self.records(group) if each.until_s is None}
 
     def has_group(self, name: str) -> bool:
-        """Return whether a group exists for the caller."""
+        """Return whether a group exists and is visible to the caller."""
         return not name or bool(self.groups(name) or self.members(name))
 
     def require_group(self, name: str) -> None:
-        """Raise Refusal unless a group exists for the caller."""
+        """Raise Refusal unless a group exists and is visible to the caller."""
         if not self.has_group(name):
             raise unknown("Group", f"/{name}")
 
@@ -131,7 +132,7 @@ class Call:
 
 
 def is_app(job: Job) -> bool:
-    """Return whether /v2 shows a job."""
+    """Return whether the Marathon API shows a job as an app."""
     return job.type == SERVICE and APP_NAME.fullmatch(job.name) is not None
 
 
@@ -141,12 +142,15 @@ def encode(content: object) -> str:
 
 
 def unknown(kind: str, name: str) -> Refusal:
-    """Build a 404."""
+    """Build the 404 error for a missing app, group, task or deployment."""
     return Refusal(404, f"{kind} {shown(name)} does not exist")
 
 
 def invalid(errors: Sequence[InvalidValue], app: str = "", status: int = 422) -> Refusal:
-    """Build the error that lists refused fields. Many clients show only its message."""
+    """Build a validation error that lists the invalid fields.
+
+    The message repeats the details, because many clients show only the message.
+    """
     details = [
         {"path": _path(each.field), "errors": [f"{shown(each.value)}: {each.reason}"]}
         for each in errors[:MAX_DETAILS]
@@ -162,7 +166,7 @@ def _path(name: str) -> str:
 
 
 def error_response(error: MesosPyError) -> Response:
-    """Encode an error."""
+    """Convert an error to a response in Marathon's format."""
     if isinstance(error, InvalidValue):
         error = invalid([error], status=400)
     content = error.content if isinstance(error, Refusal) else {}

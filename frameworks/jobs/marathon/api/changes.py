@@ -26,7 +26,7 @@ def create(call: Call) -> Response:
 
 
 def update(call: Call, name: str) -> Response:
-    """Change an app. PUT also creates one."""
+    """Change an app. A PUT request creates the app if it does not exist."""
     given, name = _object(call.body), name_of(name)
     if (app_id := given.get("id")) and str(app_id).strip("/") != name:
         call.warnings.append(f"id: {shown(app_id)}: the path's '/{name}' is used instead")
@@ -65,7 +65,7 @@ def _created(response: Response, name: str) -> Response:
 
 
 def restart(call: Call, name: str) -> Response:
-    """Replace all tasks."""
+    """Replace all of an app's tasks in a rolling restart."""
     job, deployment_id = call.find_to_change(name), deployments.new_id(call)
     deployments.require_unlocked(call, [job])
     before = job.current.number
@@ -86,7 +86,7 @@ def delete(call: Call, name: str) -> Response:
 
 
 def cancel(call: Call, deployment_id: str) -> Response:
-    """Undo a deployment. With `force`, only stop it."""
+    """Roll back a deployment. With `?force=true`, stop the deployment without rolling back."""
     jobs = [job for job in call.apps(deleted=True) if deployments.latest(job).id == deployment_id]
     if not deployments.references(jobs):
         raise unknown("DeploymentPlan", deployment_id)
@@ -124,23 +124,25 @@ def _undo(call: Call, deployment_id: str, jobs: list[Job]) -> Response:
 def _undo_target(job: Job) -> Version | None:
     """Return the version to restore when the latest deployment is undone.
 
-    That is the version before the deployment or, if it never became stable, a stable version.
+    Prefer the version that preceded the deployment. If that version never became stable, fall back
+    to a stable version.
     """
     update = job.update
     assert update is not None
-    # An update from `job apply` has no recorded origin.
+    # An update from `job apply` does not set `origin`, so use the version before the update.
     number = update.origin if update.deployment else update.first_version - 1
     origin = job.versions.get(number)
     if origin is not None and rollbacks.has_worked(job, origin):
         return origin
     stable = [each for each in job.versions.values() if each.stable]
-    # Fall back to any stable version, for a deployment that repeats the first stable version.
+    # If the deployment redeploys the first stable version, no earlier version is stable. Use any
+    # stable version in that case.
     earlier = [each for each in stable if each.number <= number] or stable
     return earlier[-1] if earlier else origin if update.deployment else None
 
 
 def reset_delay(call: Call, name: str) -> Response:
-    """Start the instances that are in backoff."""
+    """Clear an app's restart backoff, so that its waiting instances start now."""
     s, job = call.state, call.find_to_change(name)
     attempts.drop_retries(s, job, list(job.retries.values()))
     s.wake(job)

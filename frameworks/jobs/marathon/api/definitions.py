@@ -23,12 +23,13 @@ from mesos_py.errors import shown
 from mesos_py.v1.types_pb2 import Volume
 
 _MAX_INT: Final = 2**31 - 1
-# These may hold passwords, and no load balancer needs them.
+# Fields that are hidden from callers who may only list apps, such as load balancers, because the
+# values may hold passwords.
 _PRIVATE: Final = ("cmd", "args", "env", "fetch", "parameters", "volumes", "command")
 
 
 def app_of(job: Job, version: Version) -> Json:
-    """Return the fields that a client can set."""
+    """Return a job version as a Marathon app, with only the fields that a client can set."""
     merged = derived(version.document, version.spec) | version.annotations
     app = {key: value for key, value in merged.items() if value is not None}
     if job.stopped and version is job.current:
@@ -61,20 +62,20 @@ def _redacted(table: Json) -> Json:
 
 
 def readable_versions(call: Call, job: Job) -> dict[str, Version]:
-    """Return the versions that the caller may read by their names, newest first."""
+    """Return the versions that the caller may read, keyed by timestamp, newest first."""
     versions = reversed(job.versions.values())
     return {timestamp(v.time_s): v for v in versions if access.may_view(call.caller, v.user)}
 
 
 def find_version(call: Call, job: Job, name: object) -> Version:
-    """Return a version by its name. Raises Refusal."""
+    """Return the version whose timestamp is `name`. Raises Refusal."""
     if (version := readable_versions(call, job).get(str(name))) is None:
         raise Refusal(404, f"App '/{job.name}' does not exist in version {shown(name)}")
     return version
 
 
 def with_service_ports(app: Json, numbers: list[int]) -> Json:
-    """Copy an app with other service ports. Missing numbers are 0."""
+    """Return a copy of an app with `numbers` as its service ports. Any further ports get 0."""
 
     def numbered(ports: list[Json], key: str) -> list[Json]:
         return [p | {key: n} for p, n in zip(ports, chain(numbers, repeat(0)), strict=False)]
@@ -88,7 +89,7 @@ def with_service_ports(app: Json, numbers: list[int]) -> Json:
 
 
 def derived(document: Json, spec: JobSpec) -> Json:
-    """Return the app that comes closest to a job, without its role and service ports."""
+    """Convert a job definition to the closest Marathon app, without role and service ports."""
     task = spec.task
     asked = job_fields.resources(document)
     app: Json = {

@@ -1,4 +1,4 @@
-"""Show updates and deletions as deployments."""
+"""Present job updates and deletions as Marathon deployments."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Deployment(NamedTuple):
 
     @property
     def is_listed(self) -> bool:
-        """Whether the deployment is listed.
+        """Whether the deployment appears in `/v2/deployments`.
 
         A failing deployment stays listed, because scripts treat its disappearance as success.
         """
@@ -76,12 +76,12 @@ def _uuid(*parts: object) -> str:
 
 
 def new_id(call: Call) -> str:
-    """Return an unused ID."""
+    """Return an unused deployment ID."""
     return _uuid(call.state.new_id(), call.state.now.wall_s)
 
 
 def join(call: Call, job: Job, deployment_id: str, origin: int, step: int = 0) -> None:
-    """Make an app's latest update a part of a deployment that began at version `origin`."""
+    """Add an app's latest update to a deployment. `origin` is the app's previous version."""
     assert job.update is not None
     job.update.deployment, job.update.origin, job.update.step = deployment_id, origin, step
     call.state.save(job, job.update)
@@ -111,7 +111,7 @@ def result(deployment_id: str, time_s: float) -> Response:
 
 
 def steps(parts: Sequence[Deployment]) -> list[Json]:
-    """Return the steps. Marathon starts a new app without tasks, and then scales it."""
+    """Return a deployment's steps. As in Marathon, a new app starts empty and is then scaled."""
     found: dict[float, list[Json]] = {}
     for each in parts:
         if each.action == _START:
@@ -123,9 +123,9 @@ def steps(parts: Sequence[Deployment]) -> list[Json]:
 
 
 def plan(deployment_id: str, time_s: float, parts: Sequence[Deployment]) -> Json:
-    """Return the `plan` of an event."""
+    """Return the `plan` field of a deployment event."""
     version = timestamp(time_s)
-    # The Python client needs these groups, which are left empty.
+    # Marathon's Python client requires the `original` and `target` groups, so send empty groups.
     root = {"id": "/", "version": version, "apps": [], "groups": [], "dependencies": []}
     groups = {"original": root, "target": root}
     return {"id": deployment_id, "version": version, "steps": steps(parts), **groups}

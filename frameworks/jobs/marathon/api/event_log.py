@@ -1,4 +1,4 @@
-"""Recent events, which the master polls on behalf of each stream."""
+"""A buffer of recent Marathon events, which the master polls for each client's event stream."""
 
 from __future__ import annotations
 
@@ -35,7 +35,11 @@ def frame(kind: str, wall_s: float, content: Json) -> str:
 
 
 class EventLog:
-    """The newest events. `count` is the number ever added, and `epoch` names this process."""
+    """A bounded buffer of the newest events.
+
+    `count` is the number of events ever added. `epoch` identifies this scheduler process, so that a
+    position from before a restart is rejected.
+    """
 
     def __init__(self, epoch: str) -> None:
         self.count = self._bytes = 0
@@ -44,11 +48,11 @@ class EventLog:
 
     @property
     def revision(self) -> str:
-        """The position after the last event."""
+        """A cursor that points just past the last event, for use with `read`."""
         return f"{self._epoch}-{self.count}"
 
     def add(self, event: Event) -> None:
-        """Append an event, and drop the oldest beyond MAX_BYTES."""
+        """Append an event, and drop the oldest events while the log exceeds MAX_BYTES."""
         self._events.append(event)
         self.count += 1
         self._bytes += len(event.whole)

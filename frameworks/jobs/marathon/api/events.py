@@ -1,4 +1,4 @@
-"""Turn changes of records into Marathon's events."""
+"""Generate Marathon events from changes to job records."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ENDINGS: Final[dict[int | None, str]] = {v: k for k, v in TaskState.items() if 
 
 
 class Events:
-    """The source of the event streams. It compares changed records with what it last reported."""
+    """A source of Marathon events, which compares changed jobs with their last reported state."""
 
     def __init__(self, s: State) -> None:
         self.log = EventLog(s.new_id())
@@ -30,16 +30,17 @@ class Events:
         self._tasks = {a: (tasks.state_of(a), a.healthy) for j in apps for a in j.attempts.values()}
 
     def note(self, job: Job, part: Part | None) -> None:
-        """Remember a record for the next `publish`."""
+        """Mark a job or attempt as changed, so that the next `publish` reports the change."""
         if is_app(job):
             changed = self._changed.setdefault(job, {})
             if isinstance(part, Attempt):
                 changed[part] = None
 
     def attach(self, call: Call) -> Json:
-        """Return the first frames of a stream, and the revision from which it continues."""
+        """Return the initial events for a new event stream, and the cursor for its next poll."""
         first = {"event_stream_attached": {"remoteAddress": call.caller.peer}}
-        # Traefik reloads only on events, so it would keep the routes from before a reconnection.
+        # Send one task status event on connect. Traefik reloads only on events, so it would
+        # otherwise keep stale routes after reconnecting.
         live = ((job, a) for job in call.apps(deleted=True) for a in job.attempts.values())
         if found := next(live, None):
             first["status_update_event"] = _status(*found, tasks.state_of(found[1]))
@@ -51,7 +52,8 @@ class Events:
         """Add events for all changed records. `call` is the request that changed them, if any."""
         changed, self._changed = self._changed, {}
         current = {job: deployments.latest(job) for job in changed}
-        # All parts of a deployment must be known before one of them can complete it.
+        # Register all apps of a deployment first. Otherwise one finished app could make the whole
+        # deployment look complete.
         for job, deployment in current.items():
             self._begin(job, deployment, call)
         for job, deployment in current.items():

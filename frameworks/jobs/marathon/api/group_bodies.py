@@ -26,7 +26,8 @@ _FIELDS: Final[schema.Table] = {
         schema.refused("belongs in an app; list the app under apps, or send it to /v2/apps"),
     ),
 }
-# An empty list removes all members, while an absent one keeps them.
+# Preserve empty lists. An empty list removes all of a group's members, while an absent list keeps
+# them.
 _READ: Final = schema.record(_FIELDS, keep=["apps", "groups", "dependencies"])
 
 
@@ -43,13 +44,16 @@ def read(call: Call, raw: object) -> Json:
 
 
 def resolve(group: str, path: str) -> str:
-    """Return the valid name for an ID that may be relative to a group. Raises Refusal."""
+    """Convert a Marathon ID, which may be relative to `group`, to a valid name. Raises Refusal."""
     name = apps.absolute(f"/{group}", path)[1:]
     return name and name_of(name)
 
 
 class Tree:
-    """The groups and apps in a body by name, with absolute dependencies. Raises MesosPyError."""
+    """The groups and apps in a request body, flattened and keyed by name.
+
+    Dependencies are resolved to absolute IDs. The constructor raises MesosPyError.
+    """
 
     def __init__(self, call: Call, name: str, given: Json) -> None:
         self.groups: dict[str, Json] = {}
@@ -97,6 +101,7 @@ class Tree:
     def _dependency(self, app: str, path: object) -> object:
         if not isinstance(path, str) or not path:
             return path
-        # Marathon resolves against the group. Files for /v2/apps write "../db" for a sibling.
+        # Marathon resolves a relative path against the app's group, but files written for /v2/apps
+        # use "../db" for a sibling app. Use the second meaning if only that target exists.
         usual, other = apps.absolute(f"/{app}/..", path), apps.dependency(f"/{app}", path)
         return other if usual not in self._known and other in self._known else usual

@@ -1,4 +1,4 @@
-"""The routes that change groups. A request reaches only the apps that its caller can see."""
+"""The routes that change groups. A request affects only the apps that its caller can see."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def update(call: Call, path: str) -> Response:
     """Create, change, scale or roll back a group."""
     body, batch = call.body, Batch(call, keeps_history=True)
     if body is None and (found := VERSION_PATH.fullmatch(path)):
-        # The Python client names the version in the path.
+        # For a rollback, Marathon's Python client puts the version in the URL and sends no body.
         path, body = found[1] or "", {"version": found[2]}
     given = group_bodies.read(call, body)
     if (name := group_bodies.resolve(path, given.get("id", ""))) != path and path:
@@ -110,7 +110,7 @@ def _deploy(call: Call, batch: Batch, name: str, action: str) -> Response:
 
 
 def _require_existing(call: Call, name: str) -> None:
-    """Raise Refusal for an unknown group. An attempt on a hidden group is also audited."""
+    """Raise Refusal for a missing or hidden group. Access to a hidden group is also audited."""
     names = (*call.state.jobs, *call.store.current())
     if not call.has_group(name) and any(is_within(each, name) for each in names):
         call.caller.denied("group_change", f"/{name}", "the group has no visible app")
@@ -120,7 +120,7 @@ def _require_existing(call: Call, name: str) -> None:
 def _scale(call: Call, batch: Batch, name: str, factor: float) -> None:
     _require_existing(call, name)
     for job in call.members(name):
-        # Without rounding, 100 * 1.1 exceeds 110.
+        # Round before `ceil`, because 100 * 1.1 is slightly above 110 in floating point.
         count = 0 if job.stopped else math.ceil(round(job.instances * factor, 9))
         batch.put(job.name, {"instances": count})
 
@@ -129,7 +129,7 @@ def _define(call: Call, batch: Batch, top: str, given: Json) -> None:
     tree, visible = group_bodies.Tree(call, top, given), call.groups(top)
 
     def is_dropped(name: str, kind: str) -> bool:
-        """Return whether a list in the body omits a member or a group that contains it."""
+        """Return whether the request removes an app or group by omitting it or its parent group."""
         if name in (tree.apps if kind == "apps" else tree.groups):
             return False
         parent = name.rpartition("/")[0]
@@ -153,7 +153,7 @@ def _define(call: Call, batch: Batch, top: str, given: Json) -> None:
 
 
 def _declare(call: Call, batch: Batch, tree: group_bodies.Tree, implied: set[str]) -> None:
-    """Plan the records of a body's groups. `implied` holds the groups that have apps already."""
+    """Add the groups in a request to `batch`. `implied` names groups that already have apps."""
     visible, stored = call.groups(), call.store.current()
     # A group belongs to the owner of its apps. If there are several owners, prefer the caller.
     versions = sorted(batch.versions.values(), key=lambda each: each.owner == call.caller.principal)
@@ -165,7 +165,8 @@ def _declare(call: Call, batch: Batch, tree: group_bodies.Tree, implied: set[str
         new.dependencies = fields.get("dependencies", old.dependencies)
         new.enforces_role = fields.get("enforceRole", old.enforces_role)
         _check_settings(new)
-        # Tenants can share a group such as /prod while they need no settings of their own.
+        # Store no record for an existing group whose settings are unchanged. This lets several
+        # owners share a group such as /prod.
         exists = name in visible or (name in members and (name in implied or name in stored))
         if name and not (exists and _same_settings(old, new)):
             _set_group(call, batch, new, stored.get(name))

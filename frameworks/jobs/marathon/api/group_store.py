@@ -1,7 +1,8 @@
 """The registry records of Marathon groups.
 
-A group is mostly a prefix of job names, and its history is that of its apps. Records hold the
-rest: declared groups, their settings, and the apps that a change of a group has removed.
+A group is mostly a prefix of job names, and its history is derived from its apps' versions. These
+records hold what cannot be derived: explicitly created groups, their settings, and the apps that a
+group update has removed.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.errors import InvalidValue, TooLarge
 
-# Older releases ignore these records, so they need no new format.
+# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 PREFIX: Final = "jobs/group/"
 # Each limit applies to one owner.
 MAX_GROUPS: Final = 500
@@ -28,12 +29,12 @@ MAX_PAST_BYTES: Final = 1024 * 1024
 
 @dataclass(eq=False, slots=True)
 class Record:
-    """A group's settings or a removed app's version, for the period in which they held.
+    """A group's settings or a removed app's version, valid from `since_s` to `until_s`.
 
     Attributes:
-        user: The Unix user whose viewers may see the record.
+        user: A Unix user. Callers who may view that user's apps may see the record.
         until_s: None for the current settings of a group.
-        opened_by: The deployment that began the period. `closed_by` ended it.
+        opened_by, closed_by: The deployments that began and ended the period.
         version: The app's encoded version, or None if it cannot be restored.
     """
 
@@ -60,7 +61,7 @@ class Span(NamedTuple):
 
 
 def is_within(name: str, group: str) -> bool:
-    """Return whether a name is a group's own or lies below it. The root group's name is empty."""
+    """Return whether `name` equals `group` or is inside it. The root group's name is empty."""
     return not group or name == group or name.startswith(f"{group}/")
 
 
@@ -90,7 +91,7 @@ def spans_of(job: Job, removed_s: float) -> Iterator[Span]:
 
 
 class GroupStore:
-    """All records by key. Raises InvalidValue for a corrupt one."""
+    """All group records, by registry key. Loading a corrupt record raises InvalidValue."""
 
     def __init__(self, stored: Mapping[str, bytes] | None = None) -> None:
         self.records: dict[str, Record] = {}
@@ -110,7 +111,7 @@ class GroupStore:
         return dict(sorted((r.name, r.until_s or 0.0) for r in self.records.values() if r.is_app))
 
     def require_room(self, s: State, changes: Mapping[str, Record | None]) -> None:
-        """Raise TooLarge unless the new records fit."""
+        """Raise TooLarge if the new group records would exceed a count or storage limit."""
         if not (added := [each for each in changes.values() if each]):
             return
         counts = Counter(each.owner for each in {**self.current(), **changes}.values() if each)
@@ -122,7 +123,7 @@ class GroupStore:
     def replace(
         self, s: State, changes: Mapping[str, Record | None], deployment_id: str, time_s: float
     ) -> None:
-        """Move the named groups' current records to the history, and add their new ones."""
+        """Replace the current records of the groups in `changes`, keeping the old as history."""
         keys = {each.name: key for key, each in self.records.items() if each.until_s is None}
         for name, new in changes.items():
             if name in keys:
@@ -159,7 +160,7 @@ class GroupStore:
             s.journal.seal()
 
     def prune(self, s: State) -> None:
-        """Shorten each owner's history to the limits, oldest first."""
+        """Delete each owner's oldest history records until the rest fit within the limits."""
         counts, sizes, expired = Counter[str | None](), Counter[str | None](), []
         past = [(r.until_s, key, r) for key, r in self.records.items() if r.until_s is not None]
         for _, key, record in sorted(past, reverse=True):
@@ -169,7 +170,8 @@ class GroupStore:
             if counts[record.owner] > MAX_PAST_RECORDS or (is_over and not record.is_app):
                 expired.append(record)
             elif is_over and record.version is not None:
-                # The record remains, so that a rollback without this app is refused.
+                # Drop the app's definition but keep the record. A group rollback then fails instead
+                # of silently omitting this app.
                 record.version = None
                 s.journal.put(key, record)
                 s.journal.seal()
@@ -177,6 +179,7 @@ class GroupStore:
 
 
 def _may_outlive_job(version: Version) -> bool:
-    # Deleting a job erases its secrets and releases its uploads, so such versions are not kept.
+    # Deleting a job erases its secrets and releases its uploads, so a version that uses either
+    # could not be restored.
     secrets = version.secret_env or version.secret_files or version.registry_config
     return not (secrets or version.uploads)

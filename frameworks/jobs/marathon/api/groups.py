@@ -21,7 +21,8 @@ from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
 
 MAX_LISTED_VERSIONS: Final = 50
-# A version is a timestamp. Its colon tells it apart from a member of a group named "versions".
+# A version is a timestamp, so it contains a colon. The colon distinguishes a version from an app in
+# a group named "versions".
 VERSION_PATH: Final = re.compile(r"(?:(.+)/)?versions/([^/:]*:[^/]*)")
 _EMBEDS: Final = frozenset({"group.apps", "group.groups", "group.pods"})
 
@@ -60,7 +61,7 @@ class History:
         return next((e.name for e in self._gaps if e.since_s <= time_s < e.until_s), None)
 
     def names(self) -> list[str]:
-        """Return the recent versions that are known completely, newest first."""
+        """Return the group's recent versions, newest first, except those with a missing app."""
         recent = list(self._times)[-MAX_LISTED_VERSIONS:]
         return [each for each in reversed(recent) if not self._missing(self._times[each])]
 
@@ -133,7 +134,7 @@ def _tree(
         own: Json = {"id": f"/{name}", "dependencies": [], "version": version_of(name)}
         if record := contents.groups.get(name):
             own["dependencies"] = [f"/{each}" for each in record.dependencies]
-            # The Python client fails on this key, so the default is left out.
+            # Omit `enforceRole` if it is false, because Marathon's Python client fails on this key.
             own |= {"enforceRole": True} if record.enforces_role else {}
         parts = [encode(own)[1:-1]]
         if "group.apps" in embeds:

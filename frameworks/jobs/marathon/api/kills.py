@@ -1,4 +1,4 @@
-"""The routes that kill tasks. A task is withdrawn and drained first, as in an update."""
+"""The routes that kill tasks. A task first leaves service discovery and gets its drain time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _Victims: TypeAlias = dict[Job, list[Attempt]]
 
 
 def kill_all(call: Call, name: str) -> Response:
-    """Kill an app's tasks, or those on one host."""
+    """Kill all of an app's tasks, or only its tasks on the host in the `host` parameter."""
     job, host = call.find_to_change(name), call.query.get("host") or "*"
     return _kill(call, {job: [each for each in job.attempts.values() if host in ("*", each.host)]})
 
@@ -35,7 +35,7 @@ def kill_one(call: Call, name: str, task_id: str) -> Response:
 
 
 def kill_given(call: Call) -> Response:
-    """Kill the tasks that the body names. Those that have ended are skipped."""
+    """Kill the tasks whose IDs are in the request body. Ended tasks are skipped."""
     body = fields.table("body", call.body, ("ids",), prefix="")
     ids = set(fields.items("ids", body.get("ids"), MAX_IDS, fields.text))
     victims = {}
@@ -69,7 +69,7 @@ def _stop(call: Call, victims: _Victims) -> None:
 def _kill_and_scale(call: Call, victims: _Victims) -> Response:
     batch, moves = Batch(call), {}
     for job, own in victims.items():
-        # A repeated request must not lower the count again.
+        # Skip tasks that are already stopping, so that a retried request does not scale down twice.
         running = (each for each in own if not each.stopping or each.is_revoked)
         freed = {each.index for each in running if each.index < job.instances}
         count = 0 if job.stopped else job.instances - len(freed)
@@ -81,7 +81,7 @@ def _kill_and_scale(call: Call, victims: _Victims) -> Response:
         batch.put(job.name, {"instances": count})
     batch.check()
     for job, pairs in moves.items():
-        # The victims get the highest indices, which scaling down removes.
+        # Move the tasks to kill to the highest indices, because scaling down removes those indices.
         scaling.swap_indices(call.state, job, pairs)
     response = batch.commit()
     _stop(call, victims)

@@ -41,13 +41,13 @@ def list_versions(call: Call, name: str) -> Response:
 
 
 def show_version(call: Call, name: str, version: str) -> Response:
-    """Show a stored definition."""
+    """Show an app's definition at a given version."""
     job = call.find(name)
     return json_response(definitions.describe(job, definitions.find_version(call, job, version)))
 
 
 def list_queue(call: Call) -> Response:
-    """List the apps whose instances wait."""
+    """List the apps that have instances waiting to launch."""
     waiting = (job for job in call.apps() if waits.count(call.state, job))
     return json_response({"queue": [_queued(call, job) for job in waiting]})
 

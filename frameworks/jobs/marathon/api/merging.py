@@ -1,4 +1,4 @@
-"""Turn an app, or changes to one, into the body of an apply."""
+"""Convert a full or partial Marathon app to an apply request of the jobs API."""
 
 from __future__ import annotations
 
@@ -14,17 +14,18 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
 _STRATEGY: Final = "upgradeStrategy"
-# Old names, and the fields that they replace.
+# Maps deprecated Marathon field names to their current names.
 _ALIASES: Final = {"ports": "portDefinitions", "uris": "fetch"}
 
 
 def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Json:
-    """Return the job's new document, annotations and defaults. Raises Refusal."""
+    """Build the apply request that makes the app changes in `given`. Raises Refusal."""
     report, known = Report(ignores_unknown=True), Report()
     old = definitions.app_of(job, job.current) if job else {}
     app = read_app(_patched(old, given) if partial else given, report)
     document = job_of(app, report)
-    # A service from a job file keeps its absolute limits until a client sets fractions.
+    # Marathon's upgradeStrategy uses fractions of the instance count. A service from a job file
+    # keeps its fixed `surge` and `unavailable` until a client changes the strategy.
     proportional = (
         job is None
         or job.spec.task.compat_env == "marathon"
@@ -34,13 +35,15 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
     if job is not None:
         before = job_of(read_app(old, known), known)
         if job.current.annotations.keys() & BACKOFF_FIELDS:
-            # Release 0.3.0 stored these fields without applying them.
+            # Release 0.3.0 stored the backoff fields without applying them. Treat the backoff as
+            # changed, so that it is applied now.
             del before["backoff"]
         document = _rebased(job.current.document, before, document, proportional)
         _keep_volume(job, document, report)
         if job.stopped:
             document["instances"] = app["instances"]
-        # Ignore refusals that the stored job already causes, since job files allow more settings.
+        # Ignore the conversion errors that the stored job already has, because job files allow
+        # settings that Marathon apps do not.
         tolerated = {each.message for each in known.refusals}
         report.refusals[:] = [each for each in report.refusals if each.message not in tolerated]
     if not report.refusals:
@@ -55,7 +58,7 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
 
 
 def _keep_volume(job: Job, document: Json, report: Report) -> None:
-    """Keep an app on its data. Marathon's fields cannot name a volume's ID."""
+    """Preserve the job's volume ID, which Marathon cannot express, so the app keeps its data."""
     if (volume := job.spec.task.volume) is None:
         return
     if "volume" not in document:
@@ -66,7 +69,7 @@ def _keep_volume(job: Job, document: Json, report: Report) -> None:
 
 
 def _patched(old: Json, given: Json) -> Json:
-    """Replace top-level fields, and drop the old ones that contradict them."""
+    """Merge a partial update into an app, dropping old fields that conflict with the update."""
     given = {key: value for key, value in given.items() if value is not None}
     stale = {field for alias, field in _ALIASES.items() if alias in given}
     if given.get("cmd") or given.get("args"):
@@ -82,7 +85,11 @@ def _patched(old: Json, given: Json) -> Json:
 
 
 def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> Json:
-    """Apply only what differs between two conversions, so that job-only settings stay."""
+    """Apply the differences between `before` and `after` to the job definition `document`.
+
+    `before` and `after` are the old and new app, converted to jobs. Applying only the differences
+    preserves the job settings that Marathon cannot express.
+    """
     changed = {key for key in before | after if before.get(key) != after.get(key)} - {"update"}
     if "ports" in changed:
         # The defaults of `health` and `network` depend on the ports. Keep a named Docker network,
@@ -93,7 +100,8 @@ def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> J
     result = {key: value for key, value in document.items() if key in after or key not in changed}
     result |= {key: value for key, value in after.items() if key in changed}
     own, new = document.get("update", {}), after.get("update", {})
-    # Other policies follow the app only while they have the converter's values.
+    # Overwrite an `update` setting only if it still has the value converted from the old app.
+    # `proportional` decides for `surge` and `unavailable`.
     followed = {key for key, value in before.get("update", {}).items() if own.get(key) == value}
     limits = {"surge", "unavailable"}
     followed = followed | limits if proportional else followed - limits
@@ -103,7 +111,10 @@ def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> J
 
 
 def _annotations(app: Json, document: Json) -> Json:
-    """Return the fields that would read back differently, which clients would see as a change."""
+    """Return the app fields that do not survive conversion to a job and back.
+
+    These fields are stored with the job, or clients would see changes that they did not make.
+    """
     derived = definitions.derived(document, parse_job(document))
     app = definitions.with_service_ports(app, [])
     keys = sorted((app | derived).keys() - {"role", _STRATEGY})
@@ -111,7 +122,7 @@ def _annotations(app: Json, document: Json) -> Json:
 
 
 def defaults_for(caller: Caller, job: Job | None) -> Json:
-    """Return the role and user of an app that names none."""
+    """Return the default role and Unix user for an app that does not set them."""
     defaults = {
         "role": _first_granted(caller, Action.REGISTER_FRAMEWORKS),
         "user": _first_granted(caller, Action.RUN_TASKS),
@@ -126,7 +137,7 @@ def defaults_for(caller: Caller, job: Job | None) -> Json:
 def _first_granted(caller: Caller, action: Action) -> str | None:
     """Return the first role or user that the ACLs grant to the caller by name.
 
-    The result serves as a default, because Marathon clients send none.
+    The result serves as a default, because Marathon clients send no default role or user.
     """
     rules = caller.policy.authorizer.rules.get(action, ())
     own = (rule for rule in rules if rule.principals.matches(caller.principal))

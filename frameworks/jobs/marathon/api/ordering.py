@@ -20,7 +20,7 @@ def steps(
     *,
     strict: bool,
 ) -> dict[str, int]:
-    """Number the named apps from 0, by the length of their longest chain of dependencies.
+    """Return each named app's deployment step: the length of its longest dependency chain.
 
     Chains also lead through apps that do not change. A cycle raises Refusal if `strict`, and
     otherwise leaves the apps unordered.
@@ -44,7 +44,11 @@ def steps(
 def _graph(
     queue: list[str], apps: Mapping[str, Version], groups: Mapping[str, Record]
 ) -> dict[str, list[str]]:
-    """Return what each reachable node waits for. The node "/x" stands for all at or below x."""
+    """Build the dependency graph that is reachable from `queue`.
+
+    Each node maps to the nodes that it waits for. The node "/x" stands for the app x, or for all
+    apps in the group x.
+    """
     members = defaultdict(list)
     for name in apps:
         for path in (name, *parents(name)):

@@ -19,7 +19,10 @@ _SELECTOR: Final = re.compile(
 
 
 class Selector(NamedTuple):
-    """A label that must exist, with a value inside or outside `values`."""
+    """A condition on a label, which must exist.
+
+    The label's value must be in `values` if `inside` is true, and not in `values` otherwise.
+    """
 
     key: str
     values: frozenset[str]

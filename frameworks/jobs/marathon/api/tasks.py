@@ -17,7 +17,11 @@ STAGING: Final = "TASK_STAGING"
 
 
 def state_of(attempt: Attempt) -> str:
-    """Return TASK_RUNNING only for a ready instance, because Traefik ignores health results."""
+    """Return the Marathon task state of an attempt.
+
+    Only a ready instance is TASK_RUNNING, because Traefik routes to running tasks without looking
+    at their health.
+    """
     if attempt.lost_s:
         return "TASK_UNREACHABLE"
     if attempt.stopping or attempt.dying:
@@ -35,7 +39,7 @@ def addresses(host: str) -> tuple[Json, ...]:
 
 
 def describe(job: Job, attempts: Iterable[Attempt]) -> Iterator[Json]:
-    """Yield the tasks of some of an app's attempts."""
+    """Yield the Marathon task JSON for each of the given attempts."""
     versions = {each.revision: (each, timestamp(each.time_s)) for each in job.versions.values()}
     for attempt in _in_order(attempts):
         (version, name), started = versions[attempt.revision], timestamp(attempt.start_s)
@@ -61,7 +65,8 @@ def describe(job: Job, attempts: Iterable[Attempt]) -> Iterator[Json]:
 
 
 def _in_order(attempts: Iterable[Attempt]) -> list[Attempt]:
-    # Another order after a failover would make load balancers reload.
+    # Use a deterministic order, because a change of order after a failover would make load
+    # balancers reload.
     return sorted(attempts, key=lambda each: (each.start_s, each.task_id))
 
 
@@ -79,7 +84,7 @@ def _health(attempt: Attempt, started: str) -> Json:
 
 
 def counts(job: Job, attempts: Collection[Attempt]) -> dict[str, int]:
-    """Count tasks. One without a health check is neither healthy nor unhealthy."""
+    """Count tasks by state. A task without a health check is neither healthy nor unhealthy."""
     ready = [each for each in attempts if each.ready]
     staged = [each for each in attempts if state_of(each) == STAGING]
     return {
@@ -91,7 +96,7 @@ def counts(job: Job, attempts: Collection[Attempt]) -> dict[str, int]:
 
 
 def statistics(job: Job, now_s: float) -> Json:
-    """Return `taskStats`."""
+    """Return the `taskStats` field of a Marathon app."""
     live, version = list(job.attempts.values()), job.current
     groups = {
         "startedAfterLastScaling": [each for each in live if each.version == version.number],

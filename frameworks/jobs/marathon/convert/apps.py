@@ -1,4 +1,4 @@
-"""Convert a Marathon app to its normal form, and that to a service."""
+"""Normalize a Marathon app, and convert the normalized app to a service."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ NO_PODS: Final = "pods are not converted; write a job file with sidecars, or one
 BACKOFF_FIELDS: Final = ("backoffSeconds", "backoffFactor", "maxLaunchDelaySeconds")
 # Marathon extracts an entry of `uris` only if it has one of these suffixes.
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
-# The defaults of Marathon 1.4.
+# The default values of `expungeAfterSeconds` in Marathon 1.4.
 _OLD_EXPUNGE_S: Final = (600, 604_800)
 _PINNED: Final = "ignored; an instance with a volume waits for its agent"
 _UPDATE_DEADLINE_S: Final = 600
@@ -183,22 +183,22 @@ _SOURCES: Final = {
 
 
 def absolute(base: str, path: str) -> str:
-    """Resolve the ID of an app or group against an absolute one."""
+    """Resolve the app or group ID `path` against the absolute ID `base`."""
     return "/" + posixpath.normpath(posixpath.join(base, path)).lstrip("/")
 
 
 def dependency(app_id: str, path: str) -> str:
-    """Resolve a dependency. Both "db" and "../db" name a sibling."""
+    """Return the absolute ID of an app's dependency. Both "db" and "../db" name a sibling app."""
     return absolute(app_id if ".." in path.split("/") else posixpath.dirname(app_id), path)
 
 
 def read_app(raw: object, report: Report) -> Json:
-    """Return an app as Marathon 1.11 would reply with it, without read-only and refused fields."""
+    """Normalize an app to Marathon 1.11's format, omitting read-only and rejected fields."""
     app = read_or_defaults(_READ_APP, raw, report)
     app["id"] = absolute("/", app["id"])
     app["dependencies"] = [dependency(app["id"], each) for each in app["dependencies"] if each]
     app.pop("taskRateLimit", None)
-    # Before 1.5, replies list each URI in both fields.
+    # Marathon before 1.5 lists each URI in both `fetch` and `uris`, so skip duplicates.
     fetched = {each["uri"] for each in app["fetch"]}
     app["fetch"] += [each for each in app.pop("uris", ()) if each["uri"] not in fetched]
     ports.normalize(app, report)
@@ -210,7 +210,7 @@ def read_app(raw: object, report: Report) -> Json:
 
 
 def job_of(app: Json, report: Report) -> Json:
-    """Return the job for an app in normal form."""
+    """Convert an app that `read_app` has normalized to a job definition."""
     container, unreachable = app.get("container", {}), app["unreachableStrategy"]
     docker, (volume, mounts) = container.get("docker", {}), volumes.split(app, report)
     job = {
@@ -265,7 +265,7 @@ def _backoff(app: Json, report: Report) -> Json:
 
 
 def strategy_of(instances: int, surge: int, unavailable: int) -> Json:
-    """Return the `upgradeStrategy` that a job's update limits stand for."""
+    """Convert a job's `surge` and `unavailable` counts to Marathon's `upgradeStrategy`."""
     count = max(1, instances)
     return {
         "minimumHealthCapacity": max(0, count - unavailable) / count,
@@ -274,9 +274,9 @@ def strategy_of(instances: int, surge: int, unavailable: int) -> Json:
 
 
 def _update(app: Json, job: Json, report: Report) -> Json:
-    # A suspended app needs the limits that it will have when it runs again.
+    # Assume at least one instance, so that an app scaled to 0 has usable limits when it resumes.
     count, strategy = max(1, app["instances"]), app["upgradeStrategy"]
-    # Without rounding, 100 * 0.07 exceeds 7.
+    # Round before `ceil`, because 100 * 0.07 is slightly above 7 in floating point.
     unavailable = count - math.ceil(round(count * strategy["minimumHealthCapacity"], 9))
     surge = math.floor(round(count * strategy["maximumOverCapacity"], 9))
     if job["volume"]:
@@ -293,7 +293,8 @@ def _update(app: Json, job: Json, report: Report) -> Json:
         "rollback": False,
     }
     for check in app["healthChecks"]:
-        # Marathon has no deadline, so a slow start that the check allows must not fail an update.
+        # Marathon deployments have no deadline. Extend the update's deadline to cover the start-up
+        # time that the health check allows.
         start_s = check["delaySeconds"] + check["gracePeriodSeconds"] + check["intervalSeconds"]
         if start_s > _UPDATE_DEADLINE_S:
             update["deadline"] = tasks.duration(start_s + _UPDATE_DEADLINE_S)
@@ -301,7 +302,7 @@ def _update(app: Json, job: Json, report: Report) -> Json:
 
 
 def check_job(document: Json, report: Report) -> None:
-    """Validate the job of an app, and refuse what is invalid under Marathon's field names."""
+    """Validate the job converted from an app, and report errors under Marathon's field names."""
     varying = {
         "command": "args" if isinstance(document.get("command"), list) else "cmd",
         "ports": "container.portMappings" if "network" in document else "portDefinitions",

@@ -1,4 +1,4 @@
-"""Choose a job's one check from an app's health and readiness checks."""
+"""Choose one of an app's health and readiness checks, because a job has only one check."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ _MAX_CHECKS: Final = 16
 
 
 def read_health_checks(where: str, value: object, report: Report) -> Any:
-    """Read `healthChecks`, and keep the strongest check.
+    """Read `healthChecks` and keep one check, preferring HTTP and command checks to TCP checks.
 
-    A TCP check of the port that the kept check also connects to adds nothing, so it is left out
-    with a warning. Any other check is refused.
+    An extra TCP check on the kept check's port is redundant, and is dropped with a warning. Any
+    other extra check is rejected.
     """
     if not isinstance(value, list) or not 1 < len(value) <= _MAX_CHECKS:
         return health.read_checks(where, value, report)
@@ -66,7 +66,11 @@ def _port(check: Json) -> object:
 
 
 def effective(app: Json, ports: list[Json], report: Report) -> Any:
-    """Return the health checks to run. A lone readiness check becomes one that never kills."""
+    """Return the health checks to run.
+
+    If an app has only a readiness check, that check becomes a health check that never kills the
+    task.
+    """
     if not app.get("readinessChecks"):
         return app["healthChecks"]
     (given,), names = app["readinessChecks"], [port["name"] for port in ports]

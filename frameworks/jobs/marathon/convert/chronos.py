@@ -93,7 +93,7 @@ _SOURCES: Final = {
 
 
 def convert(raw: Json, now_s: float, report: Report) -> Json:
-    """Return the checked job. `now_s` tells which times of its schedule have passed."""
+    """Convert and validate a Chronos job. `now_s` decides which scheduled times have passed."""
     given = read_or_defaults(_READ_JOB, raw, report)
     if history := [key for key in _HISTORY if given.get(key, 0) not in (0, "0")]:
         report.warn(", ".join(history), "ignored; the job starts with an empty history")
@@ -103,7 +103,7 @@ def convert(raw: Json, now_s: float, report: Report) -> Json:
         "type": "batch",
         "compat_env": "chronos",
         "command": _command(given, report),
-        # Chronos reads 0 as its default.
+        # In Chronos, a resource amount of 0 means the default amount.
         **tasks.resources(given | {k: given.get(k) or usual for k, usual in _RESOURCES.items()}),
         "user": tasks.user("runAsUser", given.get("runAsUser"), box, report),
         **containers.container_fields(box, "container.volumes", box.get("volumes", []), report),
@@ -118,7 +118,7 @@ def convert(raw: Json, now_s: float, report: Report) -> Json:
         **_trigger(raw, given, now_s, report),
     }
     if re.fullmatch(r"(http|ftp)s?://\S+", url := given["command"]):
-        # Chronos downloads such a command and runs the file.
+        # If the command is a URL, Chronos downloads the file and runs it.
         job["uris"].append({"uri": url, "executable": True, "output_file": "command"})
         job["command"] = 'exec "$MESOS_SANDBOX/command"'
     tasks.add_variables(job, "environmentVariables", _variables(given, report), report)
@@ -169,8 +169,8 @@ def _trigger(raw: Json, given: Json, now_s: float, report: Report) -> Json:
         if interval:
             report.warn("schedule", "ignored with parents, as in Chronos")
     elif interval is None and not (is_empty(raw.get("schedule")) and is_empty(raw.get("parents"))):
-        # The trigger was refused or dropped. Pause the job, or it would run as soon as it is
-        # applied.
+        # The job's `schedule` or `parents` could not be converted. Pause the job, or it would run
+        # as soon as it is applied.
         return {"paused": True}
     elif interval is None or (interval.runs == 1 and interval.start is None):
         if not given["disabled"]:

@@ -14,12 +14,13 @@ from mesos_py.errors import InvalidValue, shown
 MAX_CONSTRAINTS: Final = 64
 _BUILT_IN: Final = {"@hostname": "hostname", "@region": "region", "@zone": "zone"}
 _ESCAPE: Final = re.compile(r"\\Q.*?(?:\\E|$)|\\.", re.DOTALL)
-# RE2 accepts Java's [a-z&&[^b]] and [a[b]], but reads them differently.
+# Matches Java's nested character classes, such as [a-z&&[^b]] and [a[b]]. RE2 accepts them, but
+# with a different meaning.
 _CLASS_OPERATION: Final = re.compile(r"\[[^\]\[]*(\[|&&)")
 
 
 def constraint(*operators: str) -> Reader:
-    """Read [ATTRIBUTE, OPERATOR] or [ATTRIBUTE, OPERATOR, VALUE]."""
+    """Return a reader for [ATTRIBUTE, OPERATOR] or [ATTRIBUTE, OPERATOR, VALUE]."""
     read_operator = choice(*operators)
 
     def reader(where: str, given: Any, report: Report) -> list[str]:
@@ -52,7 +53,7 @@ def _check_pattern(where: str, pattern: str) -> None:
 
 
 def placement(where: str, constraints: list[list[str]], report: Report) -> Json:
-    """Return the job's `require`, `avoid`, `max_per` and `spread`."""
+    """Convert constraints to the job fields `require`, `avoid`, `max_per` and `spread`."""
     require: dict[str, str] = {}
     avoid: dict[str, list[str]] = {}
     max_per: dict[str, int] = {}
@@ -86,6 +87,7 @@ def _any_of(patterns: list[str]) -> str:
 def _literal(value: str) -> str:
     forms = [value]
     if re.fullmatch(r"[0-9]{1,15}(\.[0-9]+)?", value):
-        # Placement sees a numeric attribute in its shortest form.
+        # Also match the number's shortest form, such as "2" for "2.0", because agent attributes are
+        # formatted that way.
         forms.append(f"{float(value):.15g}")
     return "|".join(re.sub(r"[\\.+*?()|\[\]{}^$]", r"\\\g<0>", f) for f in dict.fromkeys(forms))

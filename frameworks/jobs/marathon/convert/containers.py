@@ -31,7 +31,8 @@ ANY_CONTAINERIZER: Final = (
 )
 
 PRIVILEGED_OPTIONS: Final = ("cap-add", "device", "security-opt")
-# The options that agents accept, by the form of their value. A test compares the two lists.
+# The Docker options that agents accept, grouped by value format. A test keeps this list in sync
+# with the agent's list.
 _OPTIONS_BY_FORM: Final = {
     ("a value", ".+"): (
         *("cap-drop", "cpuset-cpus", "cpuset-mems", "dns", "dns-option", "dns-search"),
@@ -59,7 +60,7 @@ _DCOS_NAME: Final = re.compile(r"\w\.(thisdcos\.directory|mesos)(?![\w-]|\.\w)")
 
 
 def text_with_hosts(where: str, value: object, report: Report) -> str:
-    """Read a string, and warn about host names that only the source's cluster resolves."""
+    """Read a string, and warn about Mesos-DNS and DC/OS host names, which will not resolve."""
     if _DCOS_NAME.search(found := text(where, value, report)):
         report.warn(where, "has a Mesos-DNS or DC/OS host name, which mesos-py does not resolve")
     return found
@@ -70,7 +71,7 @@ def _is_network(parameter: Json) -> bool:
 
 
 def job_network(where: str, docker: Json, report: Report, *, bridged: bool) -> str | None:
-    """Return the job's `network`, which a Docker parameter overrides."""
+    """Return the job's `network`. A Docker network parameter takes precedence over `bridged`."""
     usual = "bridge" if bridged else "host"
     names = [each["value"] for each in docker.get("parameters", ()) if _is_network(each)]
     if len(set(names)) > 1:
@@ -147,7 +148,10 @@ DOCKER_NETWORK: Final = choice("HOST", "BRIDGE", refused={"USER": NO_NETWORKS})
 
 
 def container_fields(docker: Json, where: str, volumes: list[Json], report: Report) -> Json:
-    """Return the job's `image`, `docker` and `mounts`. `where` is the path of the volumes."""
+    """Return the job's `image`, `docker` and `mounts`.
+
+    `where` names the volumes field in errors.
+    """
     if "image" not in docker:
         if volumes:
             report.refuse(where, volumes, "need an image; other tasks use host paths directly")

@@ -1,4 +1,4 @@
-"""Convert a whole input: detect its format, and check its jobs against each other."""
+"""Convert a whole input file: detect its format, and check its jobs against each other."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Conversion:
     """The result of converting decoded JSON. Raises InvalidValue if it has too many definitions.
 
     Attributes:
-        reports: The source's name and the report of every app, group and job.
-        jobs: Each job and its report. They are valid only if no report has a refusal.
+        reports: The original name and the conversion report of every app, group and job.
+        jobs: Each job and its report. The jobs are valid only if no report has `refusals`.
     """
 
     def __init__(

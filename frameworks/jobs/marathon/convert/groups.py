@@ -48,16 +48,16 @@ class _Scope(NamedTuple):
 
 
 class Tree:
-    """The apps of one input. `report_for` starts the report of a named app or group."""
+    """The apps in one input file. `report_for` creates the `Report` for a named app or group."""
 
     def __init__(self, report_for: Callable[[str], Report]) -> None:
         self._report_for = report_for
         self._apps: list[tuple[Json, _Scope, Report]] = []
-        # The IDs of the apps at or below each ID.
+        # Maps each app or group ID to the IDs of the apps at or below it.
         self._members: dict[str, list[str]] = {}
 
     def add(self, raw: Json, where: str) -> None:
-        """Add an app or a group. `where` names it if it has no ID."""
+        """Add an app or a group. `where` is the name to use in reports if `raw` has no ID."""
         is_group = raw.keys() & {"apps", "groups", "pods"}
         (self._add_group if is_group else self._add_app)(raw, where, _Scope())
 
@@ -82,7 +82,7 @@ class Tree:
         if raw.get("containers"):
             report.fail("containers", [], apps.NO_PODS)
             return
-        # Dependencies are resolved once every ID is known.
+        # Set the dependencies aside. They are resolved later, once every app's ID is known.
         paths = read_or_defaults(_READ_GROUP, {"dependencies": raw.get("dependencies")}, report)
         app = apps.read_app(raw | {"id": app_id or raw.get("id"), "dependencies": None}, report)
         if scope.role:
@@ -94,7 +94,7 @@ class Tree:
             prefix = posixpath.dirname(prefix)
 
     def jobs(self) -> list[tuple[Json, Report]]:
-        """Return the checked job of each app."""
+        """Convert each app to a validated job, and return the jobs with their reports."""
         converted = []
         for app, scope, report in self._apps:
             parents = {each: None for pair in scope.dependencies for each in self._resolve(*pair)}
@@ -110,7 +110,8 @@ class Tree:
 
     def _resolve(self, declarer: str, path: str) -> list[str]:
         usual = apps.dependency(declarer, path)
-        # Files resolve ".." against either the declarer or its group, so use what exists.
+        # Some files mean ".." relative to the declaring app, and others relative to its group. Use
+        # whichever target exists.
         for each in (usual, apps.absolute(posixpath.dirname(declarer), path)):
             if each in self._members:
                 # Truncate a large group. One entry above the limit is enough to fail validation.
@@ -119,7 +120,7 @@ class Tree:
 
 
 def _warn_about_limits(app: Json, job: Json, report: Report) -> None:
-    """Warn if rounding has changed the strategy, because a job file keeps only the counts."""
+    """Warn if `upgradeStrategy` was rounded, because a job stores counts instead of fractions."""
     surge, unavailable = job["update"]["surge"], job["update"]["unavailable"]
     if apps.strategy_of(app["instances"], surge, unavailable) != app["upgradeStrategy"]:
         limits = f"surge = {surge} and unavailable = {unavailable}"

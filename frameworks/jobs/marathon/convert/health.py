@@ -21,10 +21,12 @@ from frameworks.jobs.marathon.convert.schema import (
 from frameworks.jobs.marathon.convert.tasks import SECONDS, duration
 from mesos_py.errors import InvalidValue
 
-# The most failures that a job may allow. It stands for Marathon's 0, which never kills.
+# The highest failure count that a job allows. It replaces Marathon's `maxConsecutiveFailures` of 0,
+# which means never to kill the task.
 NEVER_KILL: Final = 10**9
 _DEFAULT_DELAY_S: Final = 15
-# Marathon ran these checks itself, the first after at most 5 s instead of `delaySeconds`.
+# Marathon runs checks with these protocols itself. It ignores `delaySeconds`, and runs the first
+# check after at most 5 s.
 _REMOTE: Final = ("HTTP", "HTTPS", "TCP")
 _REMOTE_DELAY_S: Final = 5
 _COMMAND: Final = record({"value": (text, REQUIRED)})
@@ -85,7 +87,7 @@ def read_checks(where: str, value: object, report: Report) -> Any:
 
 
 def job_health(check: Json, ports: list[Json], report: Report) -> Json:
-    """Return the job's `health`, or nothing if the check's port is refused."""
+    """Convert a check to the job's `health` table. Return {} if the check's port is invalid."""
     if "command" in check:
         probe = {"command": check["command"]["value"]}
     elif (port := _port_name(check, ports, report)) is None:
@@ -97,7 +99,7 @@ def job_health(check: Json, ports: list[Json], report: Report) -> Json:
     if check["protocol"].endswith("HTTPS"):
         probe["scheme"] = "https"
     if check["protocol"] in ("HTTP", "HTTPS"):
-        # Marathon sends a single request, and accepts any status from 200 to 399.
+        # Marathon does not follow redirects, and accepts any status from 200 to 399.
         probe["follow_redirects"] = False
     delay_s = check["delaySeconds"]
     if check["protocol"] in _REMOTE and delay_s == _DEFAULT_DELAY_S:

@@ -59,7 +59,7 @@ def interval(where: str, value: object, report: Report) -> Interval:
     if not (match := _INTERVAL.fullmatch(text(where, value, report).strip())):
         raise InvalidValue(where, value, "must be an interval such as R/2030-01-01T02:00:00Z/P1D")
     runs, period = int(match[1]) if match[1] else None, match[3]
-    # Chronos does not need leading zeros.
+    # Add leading zeros, which Chronos does not require but `fromisoformat` does.
     padded = re.sub(r"(?<=[-T:])[0-9](?![0-9])", r"0\g<0>", match[2])
     try:
         start = datetime.fromisoformat(padded).replace(microsecond=0) if padded else None
@@ -74,10 +74,10 @@ def interval(where: str, value: object, report: Report) -> Interval:
 
 
 def time_zone(where: str, value: object, report: Report) -> str:
-    """Read Java's name of a time zone, and return the name in the time zone database."""
+    """Convert a Java time zone name to an IANA time zone name."""
     name = text(where, value, report)
     if offset := re.fullmatch(r"GMT([-+][0-9]{1,2})(:?00)?", name):
-        # The database inverts the sign.
+        # IANA names invert the sign: GMT+2 is Etc/GMT-2.
         name = f"Etc/GMT{-int(offset[1]):+d}"
     name = str(cron_spellings.time_zone(_JAVA_ZONES.get(name, name)))
     try:
@@ -97,7 +97,7 @@ def times(given: Interval, zone: str | None, now_s: float, report: Report) -> Js
         return schedule
     if zone is None and start.tzinfo is None:
         report.warn("schedule", "has no time zone; assuming that Chronos ran in UTC")
-    # In Chronos, the zone replaces the start's own offset.
+    # In Chronos, the job's time zone overrides the UTC offset in the start time.
     start = start.replace(tzinfo=ZoneInfo(zone) if zone else start.tzinfo or UTC)
     if given.runs and start.timestamp() < now_s:
         left = given.runs - 1 - int((now_s - start.timestamp()) // given.every_s)

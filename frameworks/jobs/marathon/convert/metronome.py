@@ -111,7 +111,7 @@ _SOURCES: Final = {
 
 
 def convert(raw: Json, report: Report) -> Json:
-    """Return the checked job."""
+    """Convert a Metronome job to a validated batch job definition."""
     given = read_or_defaults(_READ_JOB, raw, report)
     run = given["run"]
     if "docker" in run and "ucr" in run:
@@ -120,7 +120,8 @@ def convert(raw: Json, report: Report) -> Json:
     job = {
         "name": given["id"],
         "type": "batch",
-        # Metronome launches tasks with Marathon's code.
+        # Metronome launches tasks with Marathon's code, so its tasks expect Marathon's environment
+        # variables.
         "compat_env": "marathon",
         "command": tasks.command("run", run, report),
         **tasks.resources(run),

@@ -47,7 +47,7 @@ MAPPINGS: Final = list_of(_MAPPING, MAX_PORTS)
 
 
 def is_bridged(app: Json) -> bool:
-    """Return whether an app in normal form uses a bridge network."""
+    """Return whether a normalized app uses a bridge network."""
     return bool(app["networks"][0]["mode"] == _BRIDGE)
 
 
@@ -68,7 +68,8 @@ def normalize(app: Json, report: Report) -> None:
         return
     if mappings is None:
         mappings = [] if definitions else [_MAPPING("", {"name": "default"}, report)]
-    # Before 1.5, replies repeat the service ports as definitions.
+    # Marathon before 1.5 repeats the port mappings as port definitions. Warn only if a definition
+    # differs from its mapping.
     echoed = [_as_mapping(each) for each in definitions or ()]
     pairs = zip(echoed, mappings, strict=False)
     if any(v not in (*_DEFAULTS, used.get(k)) for echo, used in pairs for k, v in echo.items()):
@@ -105,7 +106,7 @@ def _pop_mappings(container: Json, report: Report) -> tuple[str, list[Json] | No
 
 
 def job_ports(app: Json) -> list[Json]:
-    """Return the job's `ports`, in the order of the app's."""
+    """Return the job's `ports`, in the same order as the app's ports."""
     given = app["container"]["portMappings"] if is_bridged(app) else app["portDefinitions"]
     ports = []
     for position, each in enumerate(given):

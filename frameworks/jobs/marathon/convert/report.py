@@ -1,4 +1,4 @@
-"""Collect the refusals and warnings of one conversion."""
+"""Collect the errors ("refusals") and warnings from converting one definition."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ _INDEX: Final = re.compile(r"\[\d+\]")
 
 
 class Report:
-    """What did not carry over, by field path in the source.
+    """The fields of an input definition that could not be converted exactly.
 
     Attributes:
-        ignores_unknown: Whether a key that resembles no field gets a warning instead of a refusal.
-        droppable: The refused paths that `drop` could override.
-        dropped: The entries of `drop` that overrode a refusal.
+        ignores_unknown: Whether an unknown key is only a warning, unless it looks like a typo.
+        droppable: The paths of the rejected fields that the user could list in `drop` to omit them.
+        dropped: The entries of `drop` that turned an error into a warning.
     """
 
     def __init__(self, drop: Iterable[str] = (), *, ignores_unknown: bool = False) -> None:
@@ -30,11 +30,14 @@ class Report:
         self.dropped: set[str] = set()
 
     def warn(self, field: str, text: str) -> None:
-        """Record that a field has no effect, or a different one."""
+        """Warn that a field is ignored or behaves differently after the conversion."""
         self.warnings.append(f"{field}: {text}")
 
     def refuse(self, field: str, value: object, reason: str) -> None:
-        """Refuse a field unless it is to be dropped. The caller leaves it out either way."""
+        """Record an error for a field, or only a warning if the user asked to drop the field.
+
+        The caller must omit the field in both cases.
+        """
         if names := [name for name in self._drop if _covers(name, field)]:
             self.dropped.update(names)
             self.warn(field, f"dropped ({reason})")
@@ -43,15 +46,15 @@ class Report:
             self.fail(field, value, reason)
 
     def fail(self, field: str, value: object, reason: str) -> None:
-        """Refuse a field that cannot be dropped."""
-        # Nested values may hold secrets.
+        """Record an error that the user cannot avoid by dropping the field."""
+        # Mask objects and lists in the error, because they may hold secrets.
         if isinstance(value, dict | list):
             value = "{...}" if isinstance(value, dict) else "[...]"
         self.refusals.append(InvalidValue(field, value, reason))
 
 
 def without_indices(field: str) -> str:
-    """Return a path that stands for the same field in every list entry."""
+    """Remove the list indices from a field path, so that `a[0].b` becomes `a.b`."""
     return _INDEX.sub("", field)
 
 

@@ -1,6 +1,7 @@
 """Build readers that check JSON against tables of fields and report every problem.
 
-A reader returns the value in its exact type, returns None to leave it out, or raises InvalidValue.
+A *reader* is a function that validates one JSON value. It returns the converted value, returns None
+to omit the field, or raises InvalidValue.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from mesos_py.errors import InvalidValue, shortened
 
 Json: TypeAlias = dict[str, Any]
 Reader: TypeAlias = Callable[[str, Any, Report], Any]
-# A reader, or a reader and the field's default.
+# Maps each field name to its reader, or to a (reader, default) pair.
 Table: TypeAlias = Mapping[str, Reader | tuple[Reader, object]]
 
 MAX_INT: Final = 2**31 - 1
@@ -28,7 +29,7 @@ _NUMBER: Final = re.compile(r"-?([0-9]{1,20}(\.[0-9]{0,20})?|\.[0-9]{1,20})([eE]
 
 
 def read(reader: Reader, where: str, value: object, report: Report) -> Any:
-    """Run a reader, and turn its error into a refusal and None."""
+    """Run a reader. If it raises InvalidValue, add the error to `report` and return None."""
     try:
         return reader(where, value, report)
     except InvalidValue as error:
@@ -37,7 +38,7 @@ def read(reader: Reader, where: str, value: object, report: Report) -> Any:
 
 
 def read_or_defaults(reader: Reader, value: object, report: Report) -> Json:
-    """Read a whole definition. If it is not an object, refuse it and return the defaults."""
+    """Read a whole definition. If `value` is not an object, report that and return the defaults."""
     try:
         return dict(reader("", value, report))
     except InvalidValue as error:
@@ -62,7 +63,7 @@ def path(where: str, key: str) -> str:
 
 
 def record(table: Table, then: Reader | None = None, *, keep: Collection[str] = ()) -> Reader:
-    """Read an object, fill in its defaults and pass it to `then`.
+    """Return a reader for an object, which fills in defaults and passes the result to `then`.
 
     An empty list counts as absent, except under the keys in `keep`.
     """
@@ -84,7 +85,8 @@ def record(table: Table, then: Reader | None = None, *, keep: Collection[str] = 
             if default is not REQUIRED:
                 found[key] = copy.deepcopy(default)
             elif None in found.values():
-                # The refusal of that field already explains why the object is incomplete.
+                # A field of this object was already rejected, which explains why the object is
+                # incomplete. Do not report a second error.
                 return None
             else:
                 raise InvalidValue(path(where, key), None, "is required")
@@ -97,7 +99,8 @@ def record(table: Table, then: Reader | None = None, *, keep: Collection[str] = 
 def _refuse_unknown(
     where: str, key: str, value: object, known: Collection[str], report: Report
 ) -> None:
-    # Finding a hint is slow, and a request may hold thousands of keys.
+    # Limit the number of "did you mean" hints, because they are slow to find and a request may hold
+    # thousands of keys.
     is_searched = len(report.refusals) + len(report.warnings) < _MAX_HINTS
     hint = did_you_mean(key[:50], known, cutoff=0.75) if is_searched else ""
     if report.ignores_unknown and is_searched and not hint:
@@ -119,7 +122,7 @@ def object_(where: str, value: object, _: Report) -> Json:
 
 
 def list_of(item: Reader, limit: int = MAX_ENTRIES) -> Reader:
-    """Read a list, and leave out the entries that `item` refuses."""
+    """Return a reader for a list, which omits the entries that the reader `item` rejects."""
 
     def reader(where: str, value: object, report: Report) -> list[Any]:
         entries = fields.array(where, _masked(value), limit)
@@ -130,7 +133,7 @@ def list_of(item: Reader, limit: int = MAX_ENTRIES) -> Reader:
 
 
 def map_of(item: Reader) -> Reader:
-    """Read an object with free keys, in which an empty string is a value."""
+    """Return a reader for an object with arbitrary keys. Empty strings are kept as values."""
 
     def reader(where: str, value: object, report: Report) -> Json:
         found = {}
@@ -145,7 +148,10 @@ def map_of(item: Reader) -> Reader:
 
 
 def text(where: str, value: object, _: Report) -> str:
-    """Read a string. Only integers and booleans have one spelling, so only they may be unquoted."""
+    """Read a string, or convert an integer or boolean to a string.
+
+    Floats are rejected because their original text is lost: 1.10 would become "1.1".
+    """
     try:
         return fields.text(where, str(value).lower() if isinstance(value, int) else value)
     except InvalidValue as error:
@@ -177,12 +183,15 @@ def number(high: int = MAX_INT) -> Reader:
 
 
 def integer(low: int = 0, high: int = MAX_INT) -> Reader:
-    """Read an integer, which may be quoted."""
+    """Return a reader for an integer, which may be quoted."""
     return lambda where, value, _: fields.integer(where, _unquoted(value), low, high)
 
 
 def choice(*allowed: str, refused: Mapping[str, str] | None = None) -> Reader:
-    """Read one of several words in any case. `refused` maps other words to a reason."""
+    """Return a reader that accepts one of the words in `allowed`, ignoring case.
+
+    `refused` maps known but unsupported words to the reason for rejecting them.
+    """
     reasons = refused or {}
     spellings = {word.lower(): word for word in (*allowed, *reasons)}
 
@@ -196,7 +205,7 @@ def choice(*allowed: str, refused: Mapping[str, str] | None = None) -> Reader:
 
 
 def warned(inner: Reader, warning: str, *defaults: object) -> Reader:
-    """Read a field, and warn unless it has one of the source's defaults."""
+    """Wrap the reader `inner` so that it warns about any value that is not in `defaults`."""
 
     def reader(where: str, value: object, report: Report) -> Any:
         if (found := inner(where, value, report)) not in defaults:
@@ -207,7 +216,7 @@ def warned(inner: Reader, warning: str, *defaults: object) -> Reader:
 
 
 def refused(reason: str, *defaults: object) -> Reader:
-    """Refuse a field unless it has one of the source's defaults."""
+    """Return a reader for an unsupported field, which rejects any value not in `defaults`."""
 
     def reader(where: str, value: object, _: Report) -> None:
         if value not in defaults:
@@ -217,9 +226,9 @@ def refused(reason: str, *defaults: object) -> Reader:
 
 
 def read_only(_where: str, _value: object, _: Report) -> None:
-    """Ignore a field that describes the state of the source's cluster."""
+    """Ignore a read-only field, which reports status from the original cluster."""
 
 
 def unchanged(_where: str, value: object, _: Report) -> object:
-    """Pass on a value that is read later."""
+    """Return a value unchanged, for a field that is validated later."""
     return value

@@ -50,7 +50,7 @@ def setting(where: str, value: object, report: Report) -> str:
     return text_with_hosts(where, value, report)
 
 
-# The fields of both a Marathon app and a Metronome run.
+# The fields that a Marathon app and a Metronome `run` object have in common.
 PROCESS: Final[Table] = {
     "cmd": setting,
     "args": list_of(setting),
@@ -73,7 +73,7 @@ def location(where: str, value: object, report: Report) -> str:
 
 
 def artifacts(alias: str) -> Reader:
-    """Read a list of files to fetch, in which `alias` is another name for `destPath`."""
+    """Return a reader for a list of files to fetch. `alias` is another name for `destPath`."""
 
     def rename(where: str, given: Json, report: Report) -> Json:
         if (name := given.pop(alias, None)) and given.setdefault("destPath", name) != name:
@@ -113,7 +113,7 @@ def duration(seconds: int | None) -> str | None:
 
 
 def uri(artifact: Json) -> object:
-    """Return the shortest entry of `uris` for an artifact."""
+    """Convert an artifact to a `uris` entry, which is a plain URI if all options are default."""
     options = {key: artifact[key] for key, usual in _URI_DEFAULTS.items() if artifact[key] != usual}
     if "destPath" in artifact:
         options["output_file"] = artifact["destPath"]
@@ -121,7 +121,7 @@ def uri(artifact: Json) -> object:
 
 
 def add_variables(job: Json, where: str, env: dict[str, str], report: Report) -> None:
-    """Set the job's `env`. Names that only Docker accepts, such as a.b, become parameters."""
+    """Set the job's `env`. Names that only Docker accepts, like a.b, become Docker parameters."""
     for name, value in env.items():
         try:
             job.setdefault("env", {}).update(parse_variables(where, {name: value}))

@@ -1,4 +1,4 @@
-"""Validate a converted job, and report errors under the source's field names."""
+"""Validate a converted job, and report errors under the field names of the input file."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from frameworks.jobs.marathon.convert.schema import Json
 from mesos_py.errors import InvalidValue
 
 _MAY_HOLD_SECRETS: Final = ("command", "uris", "docker", "health")
-# Valid values for the fields whose removal would cause further errors.
+# Placeholders that replace these fields if they are invalid, so that validation can continue.
+# Removing the fields would cause further errors.
 _STAND_INS: Final = {"name": "job", "command": "true", "image": "image"}
 
 
 def check(document: Json, sources: Mapping[str, str], report: Report) -> None:
-    """Report each field that `parse_job` rejects. `sources` maps job fields to the source's."""
+    """Report each field that `parse_job` rejects. `sources` maps job fields to input fields."""
     job, seen = dict(document), set()
     reported = {each.field for each in report.refusals}
     while error := _first_error(job):

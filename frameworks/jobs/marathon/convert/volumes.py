@@ -1,7 +1,8 @@
-"""Convert the local persistent volume of a Marathon app to a declared volume.
+"""Convert the local persistent volume of a Marathon app to a job's `volume`.
 
-Marathon puts such a volume in the sandbox. An app with an image adds a second entry, whose
-`hostPath` names the first, to mount it elsewhere. A job expresses both with one path.
+Marathon puts such a volume in the sandbox. An app with an image adds a second volume entry to mount
+the volume elsewhere, with the sandbox path as its `hostPath`. A job expresses both entries with one
+path.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from frameworks.jobs.marathon.convert.schema import (
 )
 from mesos_py.errors import InvalidValue
 
-# What Marathon assumes for an app with a persistent volume.
+# Marathon's defaults for an app with a persistent volume.
 APP_DEFAULTS: Final = {
     "upgradeStrategy": {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0.0},
     "unreachableStrategy": "disabled",
@@ -65,7 +66,7 @@ ENTRIES: Final = list_of(_entry)
 
 
 def persistent(app: Json) -> list[Json]:
-    """Return the persistent volumes of an app in normal form."""
+    """Return the persistent volumes of a normalized app."""
     return [each for each in app.get("container", {}).get("volumes", ()) if "persistent" in each]
 
 
@@ -91,13 +92,13 @@ def split(app: Json, report: Report) -> tuple[Json, list[Json]]:
         "no data is copied from Marathon; the volumes outlive the job, "
         "and a later job of this name uses them again",
     )
-    # No name contains "+", so no two apps share a volume.
+    # App IDs cannot contain "+", so replacing "/" with "+" gives each app a unique volume ID.
     pattern = f"{app['id'][1:].replace('/', '+')}-{INDEX}"
     return {"id": pattern, "path": path, "size": f"{own[0]['persistent']['size']}MB"}, mounts
 
 
 def entries_of(volume: Volume) -> list[Json]:
-    """Return the entries of `container.volumes` that stand for a declared volume."""
+    """Convert a job's `volume` to entries of Marathon's `container.volumes`."""
     disk = {"persistent": {"size": math.ceil(volume.size_mb)}}
     if not volume.path.startswith("/"):
         return [{"containerPath": volume.path, **disk}]

@@ -1,4 +1,4 @@
-"""The demand that a tracker declares to the master.
+"""The resource demand that a MapReduce tracker declares to the master.
 
 The master kills other frameworks' tasks to meet this demand, so the demand includes only work that
 `placement` would launch on the freed resources.
@@ -23,12 +23,16 @@ from mesos_py.scheduler.needs import Need
 # These limits keep a request far below the master's size limit.
 MAX_NEEDS: Final = 200
 MAX_HOSTS: Final = 100
-# If the tracker has launched nothing for this long, start locality waits even without an offer.
+# If the tracker has launched nothing for this long, start the jobs' delay scheduling timers, which
+# normally start when a job skips a non-local offer.
 STALLED_S: Final = 3.0
 
 
 def declared(state: State) -> list[Need]:
-    """Return the running tasks, the workers, and then the waiting tasks in scheduling order."""
+    """Return the `Need`s for the workers, the running tasks and the waiting tasks, in that order.
+
+    The waiting tasks are listed in scheduling order.
+    """
     jobs = [job for job in state.current.values() if job.active]
     running = [
         Need("running tasks", phase.rules.needs, len(phase.live))
@@ -42,7 +46,8 @@ def declared(state: State) -> list[Need]:
             found[replace(need, count=1)] += count
             left -= count
     needs = [replace(need, count=count) for need, count in found.items()][:MAX_NEEDS]
-    # Declare the workers too, or the master would count their resources towards the tasks' needs.
+    # Declare the workers too, or the master would count their resources towards the demand for
+    # tasks.
     workers = sum(worker.confirmed for worker in state.cluster.workers())
     if needs and workers and state.options.worker_needs:
         needs.insert(0, Need("workers", state.options.worker_needs, workers))
@@ -50,9 +55,10 @@ def declared(state: State) -> list[Need]:
 
 
 def start_locality_wait(state: State, job: Job) -> None:
-    """Start the locality wait of a job that has no offer to skip, because the cluster is full.
+    """Start a job's delay scheduling timer if the cluster is too full to send any offers.
 
-    Otherwise it would ask forever for input hosts on which nothing can be revoked.
+    The timer normally starts when the job skips a non-local offer. Without the timer, the job would
+    wait forever for the hosts that have its input, even if nothing there can be preempted.
     """
     if job.maps.waiting.count and state.now_s - max(state.launched_s, job.submitted_s) >= STALLED_S:
         job.delay.skipped(state.now_s)
@@ -72,7 +78,8 @@ def _waiting(state: State, jobs: list[Job]) -> Iterator[Need]:
             continue
         hosts, avoid = _input_hosts(state, job, phase), _avoided(state, job, phase)
         need = Need(f"{WAITING} tasks", phase.rules.needs, count, hosts=hosts, avoid=avoid)
-        # Add a worker's resources to each task, because the master may pick an agent without one.
+        # Add a worker's resources to each task, because the master may pick an agent that has no
+        # worker yet.
         anywhere = min(count, new_workers)
         new_workers -= anywhere
         yield replace(need, resources=need.resources + state.options.worker_needs, count=anywhere)
@@ -91,7 +98,7 @@ def _launchable(job: Job, phase: Phase) -> int:
 
 
 def _input_hosts(state: State, job: Job, phase: Phase) -> frozenset[str]:
-    """Return the hosts that the job insists on for now, or none if it accepts any."""
+    """Return the hosts that the job requires for data locality. An empty set allows any host."""
     if phase.waiting.all_prefer_locality and job.delay.allowed(state.now_s) != "any":
         return frozenset(phase.waiting.input_hosts(MAX_HOSTS))
     return frozenset()
@@ -103,11 +110,11 @@ def _avoided(state: State, job: Job, phase: Phase) -> frozenset[str]:
 
 
 def _on_workers(state: State, need: Need) -> Iterator[Need]:
-    """Restrict a need to the agents that have a worker, if any of them suits it."""
+    """Yield `need`, restricted to the suitable agents that already have a worker, if any."""
     agents = state.cluster.agents.values()
     suitable = (one for one in agents if not need.hosts or set(one.names) & set(need.hosts))
     hosts = sorted({one.hostname for one in suitable if one.worker is not None})[:MAX_HOSTS]
-    # Several agents can share a host.
+    # Several agents can share a host, so exclude the agents on these hosts that have no worker.
     others = {one.agent_id for one in agents if one.worker is None and one.hostname in hosts}
     if hosts:
         yield replace(need, hosts=frozenset(hosts), avoid=frozenset(others.union(need.avoid)))

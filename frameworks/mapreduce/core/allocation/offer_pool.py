@@ -24,9 +24,10 @@ _SAFETY_FACTOR: Final = 1.5
 class OfferPool:
     """The combined offers of one agent.
 
-    `available` is the amount of `offered` that is left for tasks, whether reserved or not, after
-    subtracting a new worker's resources if `starts_worker`. `refuse_s` is the filter duration for
-    the unused remainder.
+    Attributes:
+        available: The part of `offered` that is left for tasks, whether reserved or not. If
+            `starts_worker` is set, the new worker's resources are already subtracted.
+        refuse_s: The offer filter duration for the unused resources.
     """
 
     agent: Agent

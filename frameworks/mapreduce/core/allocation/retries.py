@@ -1,4 +1,4 @@
-"""The agents that the retries of a phase avoid."""
+"""Choose the agents to avoid when retrying failed map or reduce tasks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from frameworks.mapreduce.core.state.scheduler_state import State
 
 
 def suitable_agents(state: State, phase: Phase) -> set[str] | None:
-    """Return the agents that would fit a task if they were idle, or None until that is known."""
+    """Return the agents that are large enough for a task, or None if their sizes are unknown."""
     if state.agent_sizes is None:
         return None
     if not state.agent_sizes:
@@ -17,7 +17,7 @@ def suitable_agents(state: State, phase: Phase) -> set[str] | None:
 
 
 class Retries:
-    """The avoided agents of one phase's tasks, at one moment."""
+    """A snapshot of the agents that each failed task of a map or reduce phase should avoid."""
 
     def __init__(self, state: State, job: Job, phase: Phase) -> None:
         self._phase, self._now_s = phase, state.now_s
@@ -37,7 +37,7 @@ class Retries:
 
 
 def avoided_by_retries(state: State, job: Job, phase: Phase) -> frozenset[str]:
-    """Return the agents that the next retry avoids, if nothing but retries is waiting."""
+    """Return the agents that the next retry avoids, or none if other tasks are waiting too."""
     if not phase.waiting.only_retries():
         return frozenset()
     return Retries(state, job, phase).avoided(phase.waiting.retries()[0])

@@ -95,9 +95,12 @@ class Start:
 class Launch:
     """Effect that accepts offers from one agent and launches one or more attempts.
 
-    `worker_id` is the executor id; the call is the same whether or not the executor is running.
-    `refuse_s` is the filter duration for unused resources. `offered` is the sum of the offers,
-    with their reservations, and `starts_worker` says whether it must also cover the worker.
+    Attributes:
+        worker_id: The executor id. The launch call is the same whether or not the executor is
+            running.
+        refuse_s: The offer filter duration for unused resources.
+        offered: The sum of the offers, with their reservations.
+        starts_worker: Whether `offered` must also cover a new worker's resources.
     """
 
     offer_ids: tuple[str, ...]

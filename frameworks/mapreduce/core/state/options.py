@@ -21,7 +21,7 @@ class Options:
         extension: Maps job properties to the part file extension, such as ".gz".
         worker_prefix: Prefix of worker ids.
         max_workers: Maximum number of agents used at once.
-        min_slots: Maximum number of tasks to declare as needs, or 0 for all.
+        min_slots: Maximum number of tasks to request from the master, or 0 for all.
         idle_s: Time before releasing a worker that has no tasks or needed outputs.
         refuse_s: Maximum offer filter duration.
         exclude_s: How long an agent is excluded after too many failures.
@@ -29,7 +29,7 @@ class Options:
             all jobs.
         preempt_s: How long maps may starve before the job's reduces are preempted.
         hold_after_s: How long a job may starve before an agent is held for it.
-        hold_s: Maximum duration of a hold.
+        hold_s: Maximum time for which an agent is held for a starving job.
         stop_s: How long a stopping job waits for its attempts to end.
         heartbeat_timeout_s: Time without messages before a busy worker counts as lost. Longer than
             the master's agent timeout, because the agent may only be partitioned.

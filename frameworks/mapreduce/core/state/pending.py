@@ -78,7 +78,7 @@ class PendingTasks:
         return next(filter(fits, self.retries()), None)
 
     def retries(self) -> list[int]:
-        """Return the first tasks that await a retry."""
+        """Return up to _MAX_RETRIES_CHECKED of the first tasks that await a retry."""
         return list(islice(self._retries, _MAX_RETRIES_CHECKED))
 
     def only_retries(self) -> bool:

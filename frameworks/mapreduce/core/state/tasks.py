@@ -87,8 +87,8 @@ class Task:
 
     Attributes:
         history: All attempts, including running ones, by number.
-        counted: Whether its counters are already included in the job's.
-        last_fetch_agent: For a map, the agent whose report alone caused a rerun.
+        counted: Whether the task's counters have been added to the job's counters.
+        last_fetch_agent: For a map, the agent whose unconfirmed fetch failure caused a rerun.
         fetch_failures: Failed shuffles for a reduce; unfetchable outputs for a map.
     """
 

@@ -16,12 +16,16 @@ _TRACKER_ONLY: Final = ("journal", "history", "trackers")
 
 
 def protect_state(root: Path, worker_user: str) -> None:
-    """Create and restrict the subdirectories, including those of earlier releases."""
+    """Create the state's subdirectories, and restrict access to them.
+
+    Directories that earlier releases created are restricted too.
+    """
     for name in _TRACKER_ONLY:
         (root / name).mkdir(parents=True, exist_ok=True)
         _restrict(root / name, "")
     jobs, found = root / "jobs", root.stat()
-    # In a shared state, a client may have to create `jobs` in order to write to it.
+    # Create `jobs` only if the state directory is private. In a shared directory, a client that
+    # runs as another user may have to create `jobs` itself to get write access.
     if found.st_uid == os.geteuid() and not found.st_mode & 0o022:
         jobs.mkdir(exist_ok=True)
     if jobs.is_dir():
@@ -30,7 +34,7 @@ def protect_state(root: Path, worker_user: str) -> None:
 
 
 def protect_job(root: Path, job_id: str, worker_user: str) -> None:
-    """Create and restrict a job's directory, which its client may already have created."""
+    """Create a job's directory, unless the client already has, and restrict access to it."""
     directory = root / "jobs" / job_id
     directory.mkdir(parents=True, exist_ok=True)
     _restrict(directory.parent, worker_user)

@@ -104,13 +104,14 @@ class Store:
     def __init__(self, url: str, worker_user: str = "") -> None:
         """Open the state directory. Raises InvalidValue for an invalid URL.
 
-        `worker_user` is the user who must be able to read jobs, if not the current one.
+        `worker_user` is the workers' Unix user, who needs read access to the jobs. Leave it empty
+        if the workers run as the current user.
         """
         self.directory = StateDirectory(url)
         self._worker_user = worker_user
 
     def protect(self) -> None:
-        """Hide the state from unrelated users, if it is on a mounted file system."""
+        """Hide the state directory from unrelated users, if it is on a mounted file system."""
         if (root := self.directory.local_path) is not None:
             privacy.protect_state(root, self._worker_user)
 
@@ -157,7 +158,7 @@ class Store:
             return None
 
     def put_worker_resources(self, worker_id: str, resources: Resources) -> None:
-        """Store a worker's exact resources, which a successor must repeat in its launches."""
+        """Store a worker's exact resources, which the next tracker needs to reuse the worker."""
         data = ExecutorInfo(resources=resources.to_proto()).SerializePartialToString()
         record = encode_versioned(_WorkerResources(data))
         self.directory.replace(f"trackers/{worker_id}.json", record)
