@@ -100,7 +100,7 @@ def master_info(master_id: str, hostname: str, ip: str, port: int, grpc_port: in
 def _run_in_background(
     stack: contextlib.AsyncExitStack, work: Coroutine[None, None, None]
 ) -> asyncio.Task[None]:
-    """Start a task that `stack` cancels and waits for."""
+    """Start an asyncio task that is cancelled and awaited when `stack` closes."""
     task = asyncio.create_task(work)
     stack.push_async_callback(asyncio.wait, [task])
     stack.callback(task.cancel)
@@ -134,7 +134,7 @@ class MasterDaemon:
         self._leadership: Leadership | None = None
         self._leader_changed = asyncio.Event()
         self._rotation: Rotation | None = None
-        # Ends only with a fatal error.
+        # This background task finishes only on a fatal error.
         self._registry_watch: asyncio.Task[None] | None = None
         self._zk_storage: ZooKeeperStorage | None = None
         self._clean_up = contextlib.AsyncExitStack()
@@ -233,7 +233,8 @@ class MasterDaemon:
             from master.issuing import Issuing
 
             self._issuing = Issuing(flags, self._hostname)
-            # The key, the issuer or the clock may have changed since the last run.
+            # Renew the certificate at every start, because the key, the issuer or the clock may
+            # have changed since the last run.
             self._issuing.renewal.renew()
         guard = self._guard = make_guard(flags)
         stack.callback(guard.close)
@@ -290,7 +291,7 @@ class MasterDaemon:
         leadership: Leadership,
         uploads: UploadService,
     ) -> None:
-        """Serve backups and restores, write rotating backups and keep the jobs' uploads."""
+        """Start the backup and restore service, periodic backups, and retention of job uploads."""
         flags, copier = self.flags, Copier(uploads, self._guard)
         stack.push_async_callback(copier.close)
         follow = partial(pins.follow, copier=copier, leader_changed=self._leader_changed)
@@ -303,7 +304,7 @@ class MasterDaemon:
             _run_in_background(stack, self._rotation.run())
 
     async def _locate_registry(self) -> None:
-        """Handle a --zk that was added or removed since the last start."""
+        """Handle a change of registry location, if --zk was added or removed since the last run."""
         if self.flags.work_dir is None:
             return
         location = Location(self.flags.work_dir)
@@ -479,7 +480,7 @@ class MasterDaemon:
         return server
 
     def _serve_certificates(self, stack: contextlib.AsyncExitStack, http: MasterHttpServer) -> None:
-        """Sign for agents and renew this master's certificate, if the master has an issuer."""
+        """Issue agent certificates and renew this master's own, if --issuer-file is set."""
         if (issuing := self._issuing) is None:
             return
         from master.api.http.certificates import CertificatesApi

@@ -1,4 +1,4 @@
-"""The master's issuer, and the renewal of the master's own certificate."""
+"""Load the CA with which the master issues certificates, and renew the master's own certificate."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from mesos_py.security.tls.contexts import CA_FIELD, KEY_FIELD, read_pem
 
 
 class Issuing:
-    """The issuer of --issuer-file. Creating it raises InvalidValue."""
+    """The issuing CA from --issuer-file. The constructor may raise InvalidValue."""
 
     def __init__(self, flags: MasterFlags, hostname: str) -> None:
         source = str(flags.issuer_file)
@@ -27,8 +27,8 @@ class Issuing:
         ):
             raise InvalidValue("--issuer-file", source, "requires --security-dir")
         self._pair = read_pair("--issuer-file", flags.issuer_file)
-        # Require an issuer that is marked for daemons. Servers would accept any principal from an
-        # unmarked issuer.
+        # Require a CA certificate that is marked as issuing only for daemons. With an unmarked CA,
+        # the master's key could issue a certificate for any principal.
         if not certificates.is_daemon_issuer(self._pair.certificate.subject):
             raise InvalidValue("--issuer-file", source, "is not from `mesos-py setup master`")
         self._host = checked_host("--hostname", hostname)
@@ -36,12 +36,13 @@ class Issuing:
         self._masters = list(dict.fromkeys((*masters, self._host)))
         self._lifetime = datetime.timedelta(seconds=flags.issuer_lifetime_s)
         self._ca_file, self._key_file = flags.tls_ca_file, flags.tls_key_file
-        # Loading the real guard needs a certificate, so the first one is signed without it.
+        # Start with an empty `Guard`. The real one cannot be loaded until the master has a
+        # certificate, which this object may first have to issue.
         self.guard = Guard()
         self.renewal = Renewal(flags.tls_cert_file, self._own_chain)
 
     def issuer(self) -> Issuer:
-        """Return the issuer under the current trust and revocations. Raises InvalidValue."""
+        """Return an `Issuer` that uses the current trusted CAs and CRLs. Raises InvalidValue."""
         if self.guard.tls is not None:
             trust = self.guard.tls.current.trust
         else:

@@ -1,4 +1,4 @@
-"""The file in which a master remembers its cluster, and how far the registry had got."""
+"""Store the cluster ID and the registry's change counter, to detect a lost registry later."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ FORMAT: Final = 1
 
 
 class PositionFile:
-    """The position in a work directory. Errors are only logged, because agents remember it too."""
+    """The file in the work directory that holds the last seen registry `Position`.
+
+    I/O errors are only logged, because the agents also remember the position.
+    """
 
     def __init__(self, work_dir: Path | None) -> None:
         self._path = None if work_dir is None else work_dir / NAME
@@ -31,7 +34,7 @@ class PositionFile:
         self._writing: asyncio.Task[None] | None = None
 
     def read(self) -> Position | None:
-        """Return the remembered position, if there is one."""
+        """Return the stored cluster ID and registry change counter, or None if unavailable."""
         if self._path is None:
             return None
         try:
@@ -46,14 +49,14 @@ class PositionFile:
         return found if found.cluster_id else None
 
     def save(self, position: Position) -> None:
-        """Write a position in the background."""
+        """Write the registry position to the file in the background."""
         if self._path is not None and position != self._latest:
             self._latest = position
             if self._writing is None or self._writing.done():
                 self._writing = asyncio.create_task(self._write(self._path))
 
     async def flush(self) -> None:
-        """Wait until the latest position is written."""
+        """Wait until the latest registry position has been written to the file."""
         if self._writing is not None:
             await self._writing
 

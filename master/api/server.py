@@ -49,7 +49,7 @@ class LeaderState:
         # This master's advertised gRPC and HTTP addresses.
         self.own: Address | None = None
         self.own_http: Address | None = None
-        # Why this master's last attempt to lead failed, until it or another master leads.
+        # The registry error that last kept this master from leading. Cleared once any master leads.
         self.registry_error = ""
         # Describes a registry that adding or removing --zk has left unused, or returns "".
         self.unused_registry: Callable[[], str] = lambda: ""
@@ -84,7 +84,7 @@ class LeaderState:
         return NotLeader(None if self.detected is None else str(self.detected))
 
     def job_login(self, token: str) -> Login:
-        """Return the login of a job token. A standby knows no tokens, and raises NotLeader."""
+        """Authenticate a job token. Raises NotLeader on a standby, which has no job tokens."""
         if self.jobs is None:
             raise self.not_leader()
         return self.jobs.login_for(token)
@@ -132,7 +132,10 @@ class LeaderState:
 async def serving(
     guard: Guard, context: Context, realm: Realm, *, for_jobs: bool = False
 ) -> AsyncIterator[Caller]:
-    """Authenticate and serve a call. A login is needed if `realm` or the operator API needs one."""
+    """Authenticate a gRPC call, and interrupt it if the caller's credentials are revoked.
+
+    Credentials are required if either `realm` or the operator API requires them.
+    """
     protected = realm if realm in guard.realms else Realm.OPERATOR
     caller = await require_caller(guard, protected, context, for_jobs=for_jobs)
     try:
@@ -229,7 +232,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     async def _leading(
         self, context: Context, realm: Realm = Realm.OPERATOR
     ) -> AsyncIterator[tuple[OperatorService, Caller]]:
-        """Serve a call that needs the leader."""
+        """Authenticate a call that only the leader can serve. Raises NotLeader on a standby."""
         async with serving(self._guard, context, realm) as caller:
             if (operator := self._leader_state.operator) is None:
                 raise self._leader_state.not_leader()

@@ -123,7 +123,7 @@ class StreamHandler:
         self.report_end(link.number, rearm)
 
     def report_end(self, link: int, rearm: Callable[[], None]) -> None:
-        """Tell the core that a link has closed."""
+        """Tell the master's core that a scheduler or agent stream has closed."""
         shell = self.shell
         # The core must not run after the term has ended.
         if not shell.lease.ended.is_set():

@@ -1,1 +1,1 @@
-"""Backups of the registry: the file, the commands and the master's side of them."""
+"""Registry backups: the file format, the CLI commands and the master's backup service."""

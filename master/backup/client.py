@@ -20,7 +20,8 @@ from mesos_py.v1.backup_pb2_grpc import RegistryServiceStub
 
 T = TypeVar("T")
 
-# Covers an election and the rewriting of a large registry, or the fsync of a large upload.
+# How long to wait for the leader. This allows for an election plus rewriting a large registry, or
+# for the fsync of a large upload.
 PATIENCE_S: Final = 120.0
 _RETRY_S: Final = 0.25
 _ATTEMPTS: Final = 3
@@ -62,7 +63,8 @@ def restore(
         attempts += 1
         return send(RestoreRequest(snapshot=packed, force=force))
 
-    # A wiped ZooKeeper names no leader until the masters have opened new sessions.
+    # Wait for a leader first. After ZooKeeper's data is wiped, there is no leader until the masters
+    # have opened new ZooKeeper sessions.
     _on_leader(client, lambda _: None, client.election_timeout_s)
     try:
         while not (response := _on_leader(client, advance)).done:

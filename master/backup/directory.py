@@ -20,7 +20,8 @@ log = logs.get("master.backup")
 
 # Backups leave a tenth of the disk free, or this many bytes if that is less.
 MAX_RESERVE_BYTES: Final = 5 << 30
-# The number orders the files, because the clock can jump.
+# Backups are ordered by the sequence number in their name, not the timestamp, because the clock can
+# jump.
 _NAME: Final = re.compile(r"registry-(\d+)-\d{8}T\d{6}Z\.backup")
 
 
@@ -34,7 +35,7 @@ def headers(directory: Path) -> dict[Path, Header]:
 
 
 def add(directory: Path, header: Header, size: int, chunks: Iterator[bytes], keep: int) -> Path:
-    """Write a backup and delete those that it supersedes. Raises Refused if it does not fit."""
+    """Write a backup and rotate out older ones. Raises Refused if disk space is too low."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for leftover in directory.glob(f".registry-*.backup.*{file.PARTIAL}"):
         leftover.unlink()
@@ -42,7 +43,7 @@ def add(directory: Path, header: Header, size: int, chunks: Iterator[bytes], kee
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(header.time.nanoseconds // 10**9))
     path = directory / f"registry-{number:06}-{stamp}.backup"
     older = [each for each, old in headers(directory).items() if _supersedes(header, old)]
-    # The newest backup stays until its successor is complete.
+    # Never delete the newest existing backup to make space, because the new backup may still fail.
     _make_room(directory, size, older[:-1])
     file.write(path, chunks)
     for each in [*older, path][:-keep]:

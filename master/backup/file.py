@@ -40,10 +40,10 @@ _CHECKSUM_BYTES: Final = 32
 
 
 class Encoder:
-    """A backup that is about to be written. It holds its uploads open until `close`."""
+    """The encoder of one backup file. It keeps the uploaded files open until `close`."""
 
     def __init__(self, snapshot: Snapshot, files: dict[tuple[str, str], IO[bytes]]) -> None:
-        """Take over `files`, the uploads by user and digest. Call `prepare` next."""
+        """Take ownership of the open uploads in `files`, by (user, digest). Call `prepare` next."""
         self._snapshot = snapshot
         self._files = files
         self._start = b""
@@ -95,7 +95,10 @@ class Backup:
     _uploads_offset: int
 
     def send_uploads(self, put: Callable[[PutUploadRequest], int]) -> None:
-        """Send what an upload store lacks. `put` returns the bytes that the store has received."""
+        """Send the backup's uploads to an upload store, skipping data that the store has.
+
+        `put` sends one chunk, and returns how many bytes of that upload the store now has.
+        """
         start = self._uploads_offset
         for each in self.header.uploads:
             offset, data = 0, b""
@@ -136,7 +139,7 @@ def read(file: IO[bytes], name: str) -> Backup:
 
 
 def write(path: Path, chunks: Iterator[bytes]) -> Backup:
-    """Write a private file, which replaces `path` only once it is verified and synced.
+    """Write a backup with mode 0600, replacing `path` only after fsync and verification.
 
     Raises MesosPyError or OSError.
     """

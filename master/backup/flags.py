@@ -1,4 +1,4 @@
-"""Flags for the backups that a master writes by itself."""
+"""Flags for the master's automatic, periodic backups."""
 
 from __future__ import annotations
 

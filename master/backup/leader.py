@@ -25,7 +25,7 @@ log = logs.get("master.backup")
 
 
 class LeaderBackups:
-    """The source of a master's backups. Use from its event loop."""
+    """The creator of backups in a running master. Use only from the master's event loop."""
 
     def __init__(self, leadership: Leadership, uploads: UploadService, copier: Copier) -> None:
         self._leadership = leadership
@@ -38,7 +38,7 @@ class LeaderBackups:
 
     @contextlib.asynccontextmanager
     async def encoder(self, term: Term, *, force: bool) -> AsyncIterator[Encoder]:
-        """Provide a backup of the current records. Raises MesosPyError or OSError."""
+        """Yield an `Encoder` for a backup of the registry. Raises MesosPyError or OSError."""
         snapshot = await _snapshot(term)
         if term.registry_suspect and not force:
             raise Conflict(
@@ -53,7 +53,7 @@ class LeaderBackups:
 
 
 async def restore(term: Term, request: RestoreRequest, caller: Caller) -> RestoreResponse:
-    """Commit a restore and end the term, so that the next term starts from the restored records.
+    """Commit a restore and step down, so that the next leader loads the restored registry.
 
     Raises MesosPyError.
     """
@@ -69,8 +69,8 @@ async def restore(term: Term, request: RestoreRequest, caller: Caller) -> Restor
         return RestoreResponse(done=True, policy_differs=policies[0] != policies[1])
     if not request.force:
         restoring.require_replaceable(current, backup, suspect=term.registry_suspect)
-    # Test the policy merge now. After the commit, an error in the merge would stop every new
-    # leader.
+    # Check now that the current and restored security policies can be merged. After the commit, a
+    # merge error would stop every new leader.
     policy_after_restore(*policies)
     if not request.check_only:
         details = {"restoration": backup.restoration_id, "jobs": backup.jobs}
@@ -86,7 +86,7 @@ async def restore(term: Term, request: RestoreRequest, caller: Caller) -> Restor
 
 
 async def _snapshot(term: Term) -> Snapshot:
-    """Return the records between two writes. Raises Unavailable if the term is ending."""
+    """Take a consistent snapshot of the registry. Raises Unavailable if leadership is ending."""
     registry = term.shell.core.cluster.registry
     if not await term.lease.wait():
         raise Unavailable("the leadership has ended; nothing was done")

@@ -1,4 +1,4 @@
-"""Prometheus metrics of backups and of an unused registry."""
+"""Prometheus metrics of backups, and of a registry left unused by a change of --zk."""
 
 from __future__ import annotations
 

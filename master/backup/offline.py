@@ -24,7 +24,7 @@ from mesos_py.errors import Conflict, InvalidValue, NotFound, Superseded
 
 
 class Place(NamedTuple):
-    """A registry as a master's flags name it. With `zk`, `work_dir` holds only the uploads."""
+    """The location of a registry. If `zk` is set, `work_dir` holds only the uploaded files."""
 
     work_dir: Path | None
     zk: ZooKeeperUrl | None
@@ -37,7 +37,7 @@ def backup(place: Place, path: Path) -> file.Backup:
     if not snapshot.epoch:
         name = place.zk.servers + place.zk.path if place.zk else str(place.work_dir)
         raise NotFound("registry", name, "no master has stored one there")
-    # The encoder holds every upload open.
+    # The encoder keeps a file descriptor open for every upload.
     raise_open_file_limit()
     files: dict[tuple[str, str], IO[bytes]] = {}
     with contextlib.closing(file.Encoder(snapshot, files)) as encoder:

@@ -19,14 +19,15 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.backup")
 
-# A new leader waits for its agents, whose reports reveal an empty or outdated registry.
+# A new leader delays its first backup by this long. Re-registering agents may reveal that the
+# registry is empty or outdated, and such a registry must not be backed up.
 SETTLE_S: Final = 60.0
 RETRY_S: Final = 60.0
 _TICK_S: Final = 1.0
 
 
 class Rotation:
-    """The schedule and the outcome of a master's own backups.
+    """The schedule and status of a master's periodic backups.
 
     Attributes:
         last_success_s: The Unix time of the newest backup in the directory, or 0.
@@ -59,7 +60,8 @@ class Rotation:
     async def tick(self, now_s: float, wall_s: float) -> None:
         """Write a backup if one is due at the monotonic time `now_s`."""
         if (term := self._backups.term) is not self._term:
-            # Frequent restarts must neither prevent backups nor rotate the older ones away.
+            # Schedule from the time of the last backup. With frequent restarts, a fresh interval
+            # would never elapse, and a backup at every start would rotate out the older backups.
             age_s = wall_s - self.last_success_s
             remaining_s = self._interval_s - age_s if age_s >= 0 else 0.0
             self._due_s = now_s + max(remaining_s, min(SETTLE_S, self._interval_s))
@@ -81,7 +83,7 @@ class Rotation:
     async def _write(self, term: Term, now_s: float) -> None:
         async with self._backups.encoder(term, force=False) as encoder:
             header = encoder.header
-            # A shutdown cuts the file short, so that it fails verification and is deleted.
+            # Stop writing at shutdown. The truncated file then fails verification and is deleted.
             chunks = itertools.takewhile(lambda _: not self._stopped.is_set(), encoder.chunks())
             path = await asyncio.to_thread(
                 directory.add, self._path, header, encoder.size, chunks, self._keep

@@ -1,4 +1,4 @@
-"""RegistryService: the logins, permissions and audit records of its calls."""
+"""The gRPC RegistryService, which authenticates, authorizes and audits backups and restores."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MASTER_LOGIN: Final = ("master", "certificate")
 
 
 class RegistryService(backup_pb2_grpc.RegistryServiceServicer):
-    """The servicer, which outlives leader terms because a restore ends one."""
+    """The gRPC service for backups. It outlives leader terms, because a restore ends the term."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class RegistryService(backup_pb2_grpc.RegistryServiceServicer):
 
     @contextlib.asynccontextmanager
     async def _administering(self, context: Context) -> AsyncIterator[tuple[Term, Caller]]:
-        # A restore can do what any other call can, so it needs a login if any realm does.
+        # A restore can change anything, so require authentication if any of the master's APIs does.
         realms = (each for each in (Realm.OPERATOR, *Realm) if each in self._guard.realms)
         async with serving(self._guard, context, next(realms, Realm.OPERATOR)) as caller:
             require_administrator(caller)
@@ -85,7 +85,7 @@ class RegistryService(backup_pb2_grpc.RegistryServiceServicer):
 
 
 def require_administrator(caller: Caller) -> None:
-    """Raise Forbidden unless the caller is allowed everything, as anyone is without ACLs."""
+    """Raise Forbidden unless the caller is an administrator. Without ACLs, every caller is."""
     if caller.principal is None:
         allowed = caller.may_all(*ADMINISTRATIVE)
     else:

@@ -63,14 +63,15 @@ def _compile(scratch: Path) -> None:
 
 
 def _install(scratch: Path) -> None:
-    # Overwriting a library would crash a master that has it mapped; unlinking is safe.
+    # Delete the old libraries first. Overwriting a shared library in place would crash a running
+    # master that has it mapped.
     shutil.rmtree(manifest.DIRECTORY, ignore_errors=True)
     built = scratch / "out"
     shutil.copytree(built / manifest.DIRECTORY.relative_to(manifest.ROOT), manifest.DIRECTORY)
     for name in manifest.MODULES:
         stub = built / f"{name.replace('.', '/')}{manifest.SUFFIX}"
         shutil.copy(stub, manifest.DIRECTORY / f"{name}{manifest.SUFFIX}")
-    # Write the stamp last, so that an interrupted build is never used.
+    # Write the fingerprint file last, so that an interrupted build is never loaded.
     manifest.STAMP.write_text(manifest.fingerprint(scratch))
 
 

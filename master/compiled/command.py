@@ -1,4 +1,4 @@
-"""The entry point of `mesos-py master`, which selects the modules before it imports them."""
+"""The entry point of `mesos-py master`. It enables the compiled modules before importing them."""
 
 from master.compiled import loader
 

@@ -14,7 +14,8 @@ from typing import Final
 from master.compiled import manifest
 from mesos_py.errors import InvalidValue
 
-# Plug-ins may subclass, patch or pass loosely typed values, none of which compiled code allows.
+# Third-party plug-ins in these entry point groups require the uncompiled master. They may subclass,
+# monkey-patch or pass loosely typed values, which mypyc-compiled code does not allow.
 _PLUGIN_GROUPS: Final = ("mesos_py.allocators", "mesos_py.victims")
 
 
@@ -25,7 +26,7 @@ class _Finder:
 
 @cache
 def activate() -> str:
-    """Use the compiled modules if possible. Return "" if they are in use, and otherwise why not.
+    """Enable the compiled modules if possible. Return "" on success, or else the reason.
 
     Only the first call has an effect, and it must precede the first import of these modules.
     """
@@ -41,7 +42,7 @@ def activate() -> str:
 
 
 def check() -> None:
-    """Raise InvalidValue if the environment's setting is invalid or cannot be honoured."""
+    """Raise InvalidValue if MESOS_PY_COMPILED is invalid, or requires an unavailable build."""
     if manifest.setting() and (problem := activate()):
         raise InvalidValue(manifest.VARIABLE, "1", f"requires the compiled master, but {problem}")
 

@@ -1,4 +1,4 @@
-"""What is compiled, where the result is kept, and whether it is wanted."""
+"""The list of modules that mypyc compiles, the location of the build, and its on/off setting."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Final
 
 from mesos_py.errors import InvalidValue
 
-# "0" turns compiling and the use of compiled modules off, and "1" makes their absence an error.
+# Set to "0" to neither build nor use compiled modules. Set to "1" to fail if they are unavailable.
 VARIABLE: Final = "MESOS_PY_COMPILED"
-# mypyc is part of mypy. Other versions generate other code, which has not been tested.
+# mypyc ships with mypy. The version is pinned, because only its generated code has been tested.
 COMPILER: Final = "mypy==2.4.1"
 ROOT: Final = Path(__file__).parents[2]
 PACKAGES: Final = ("master", "mesos_py")
@@ -49,7 +49,7 @@ MODULES: Final = frozenset(
 
 
 def setting() -> bool | None:
-    """Return whether compiled modules are required or forbidden; None means "if possible"."""
+    """Return True if compiled modules are required, False if disabled, and None if optional."""
     value = os.environ.get(VARIABLE, "")
     if value not in ("", "0", "1"):
         raise InvalidValue(VARIABLE, value, "must be 0, 1 or unset")
@@ -57,7 +57,7 @@ def setting() -> bool | None:
 
 
 def sources(root: Path = ROOT) -> list[Path]:
-    """List the files from which compiled code can take types and constants."""
+    """List the source files that affect the build, including those with types and constants."""
     found: list[Path] = []
     for package in PACKAGES:
         for directory, below, names in os.walk(root / package):

@@ -47,7 +47,7 @@ class Pacer:
             self._resumed_s = self._clock()
 
     async def wait(self, reply: Awaitable[T]) -> T:
-        """Await another process without counting the time as work."""
+        """Await another process's reply, without counting the wait as the console's own work."""
         self.end_slice()
         try:
             return await reply

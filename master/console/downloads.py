@@ -1,6 +1,7 @@
 """Sandbox downloads that the browser streams to disk.
 
-A link cannot carry the login header, so a page first trades its login for a single-use ticket.
+A download link cannot send an Authorization header. The page therefore first makes an authenticated
+request for a single-use ticket, which goes into the link's URL.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from mesos_py.v1.agent_pb2 import ReadLogRequest
 
 TICKET_S: Final = 30.0
 MAX_TICKETS_PER_PRINCIPAL: Final = 32
-# These keep browsers from rendering the file.
+# These headers make browsers save the file instead of rendering it.
 _HEADERS: Final = {
     **assets.HEADERS,
     "Cache-Control": "no-store",
@@ -31,7 +32,7 @@ _HEADERS: Final = {
 
 
 class Ticket(NamedTuple):
-    """The right to read one file as `caller`."""
+    """A single-use permission to download one sandbox file as `caller`."""
 
     file: ReadLogRequest
     caller: Caller
@@ -39,14 +40,14 @@ class Ticket(NamedTuple):
 
 
 class Downloads:
-    """The unused tickets of one master."""
+    """The download tickets that this master has issued and that have not been redeemed."""
 
     def __init__(self, guard: Guard) -> None:
         self._guard = guard
         self._tickets: dict[str, Ticket] = {}
 
     def issue(self, file: ReadLogRequest, caller: Caller, now_s: float) -> str:
-        """Return the key of a new ticket, which may replace the caller's oldest."""
+        """Issue a download ticket and return its key. At the limit, drop the caller's oldest."""
         tickets = self._tickets = {k: t for k, t in self._tickets.items() if now_s < t.expires_s}
         own = [key for key, each in tickets.items() if each.caller.principal == caller.principal]
         if len(own) >= MAX_TICKETS_PER_PRINCIPAL:
@@ -55,14 +56,14 @@ class Downloads:
         return key
 
     def redeem(self, key: str, now_s: float) -> Ticket:
-        """Use up a ticket. Raises HttpRefusal unless it and its login are still valid."""
+        """Consume a download ticket. Raises HttpRefusal if it or its credentials are invalid."""
         ticket = self._tickets.pop(key, None)
         if ticket is None or now_s >= ticket.expires_s or not self._guard.is_valid(ticket.caller):
             raise HttpRefusal(404, "ticket: is unknown, used or expired; start the download again")
         return ticket
 
     async def stream(self, request: web.Request, operator: OperatorService) -> web.StreamResponse:
-        """Send the file of the request's `ticket`, for as long as its owner may read it."""
+        """Send the file for the request's ticket, aborting if the ticket's holder loses access."""
         file, caller, _ = self.redeem(request.query.get("ticket", ""), operator.now().monotonic_s)
 
         def abort(_: object) -> None:

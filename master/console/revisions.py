@@ -1,7 +1,8 @@
 """Optimistic concurrency control for the console's actions.
 
-A page gets a revision with each object that it can change, and an action sends it back. The master
-compares it with the latest state, including writes that are not durable yet.
+A page gets a revision token, like an ETag, with each object that it can change. An action sends the
+token back. The master compares the token with the object's latest state, including writes that are
+not durable yet.
 """
 
 from __future__ import annotations
@@ -98,9 +99,9 @@ SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
 
 
 def require_seen(query: Query, call: op.Call) -> None:
-    """Raise Conflict unless the query's `revision` is the latest of what the call changes."""
+    """Raise Conflict if the call's target has changed since the page got its `revision`."""
     if call.type == op.Call.APPLY_PLAN:
-        # Plans have their own versions, which the call compares.
+        # A resource plan needs no revision token, because APPLY_PLAN checks `if_version` itself.
         if not call.apply_plan.HasField("if_version"):
             raise InvalidValue("apply_plan.if_version", "", "is missing")
         return

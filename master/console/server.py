@@ -1,7 +1,7 @@
 """The console's routes: /ui/ for its files, and /ui/api/ for its data and actions.
 
-The API is private to the console. It uses the operator API's logins, and its actions are operator
-calls or job requests, so they pass the same ACLs and reach the same audit log.
+The API is private to the console, and authenticates callers as the operator API does. Its actions
+are operator calls or job requests, so the same ACLs and audit log apply.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ log = logs.get("master.console")
 
 # Set on a 503 response if another master leads.
 LEADER_HEADER: Final = "X-Mesos-Leader"
-# The last header tells the master's responses from those of a proxy.
+# X-Mesos-Console lets the page distinguish the master's responses from a proxy's responses.
 _HEADERS: Final = {**assets.HEADERS, "Cache-Control": "no-store", "X-Mesos-Console": "1"}
 PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "agents": agents.agents,

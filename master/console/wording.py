@@ -41,21 +41,23 @@ REASONS: Final = {
     "TASK_KILLED_DURING_LAUNCH": "It was killed before it started",
     "TASK_UNAUTHORIZED": "Its launch was not authorized",
 }
-# The conventions of POSIX shells.
+# The exit codes to which POSIX shells give a special meaning.
 _EXIT_CODES: Final = {
     126: "cannot execute, or cannot enter the directory",
     127: "command not found",
 }
 _SIGNAL_BASE: Final = 128
 _AMOUNT: Final = r"([\w.-]+)(?:\(([\w./-]+)\))?:(\d+(?:\.\d+)?|\[[\d, -]+\])"
-# Quoted text is a name, and a lone `rack:1` is an attribute, so both are left alone.
+# Matches the resource amounts and framework IDs to rewrite. Quoted names are matched only to be
+# skipped. A lone `rack:1` is an attribute, and does not match.
 _TOKENS: Final = re.compile(
     r"""(?<!\w)(?:'[^']*'|"[^"]*")"""
     rf"|(?<![\w./-])(?P<amounts>{_AMOUNT}(?:;{_AMOUNT})+|(?=(?:cpus|mem|disk|gpus)[:(]){_AMOUNT})"
     r"|(?<![\w./-])(?P<value>\d+(?:\.\d+)?) (?P<name>cpus|mem|disk|gpus)\b"
     r"|(?<=[^']')(?P<framework_id> \([0-9a-f-]{36}-\d+\))"
 )
-# A first word before a colon is a host name, whose case matters.
+# Matches text that is safe to capitalize. A first word followed by a colon is normally a host name,
+# whose case must be kept.
 _STARTS_WITH_WORD: Final = re.compile(r"(?:subroles:|[a-z]+) ")
 
 
@@ -84,7 +86,7 @@ def outcome(status: pb.TaskStatus) -> str:
 
 
 def sentence(finding: str) -> str:
-    """Punctuate a finding, spell out its resources, and drop the IDs of named frameworks."""
+    """Turn an EXPLAIN finding into a sentence, with readable amounts and no framework IDs."""
     text = _TOKENS.sub(_spell_out, finding)
     if _STARTS_WITH_WORD.match(text):
         text = text[0].upper() + text[1:]

@@ -84,7 +84,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
 
 
 def _launch_waits(c: Cluster, framework: Framework) -> Counter[tuple[str, str]]:
-    """Count the tasks that wait on their agents, by host name and reason."""
+    """Count the launched tasks that their agents have not started yet, by host name and reason."""
     waits: Counter[tuple[str, str]] = Counter()
     for task in framework.tasks.values():
         is_starting = task.state == pb.TASK_STARTING and task.agent_id in c.agents
@@ -177,7 +177,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
 
 
 def pause_findings(task: Task) -> list[str]:
-    """Name the work for which a task is paused, if the task is paused."""
+    """Explain why a task is paused, or return [] if it is not."""
     if task.pause is None or not task.is_paused:
         return []
     why = f": {task.pause.message}" if task.pause.message else ""
@@ -197,7 +197,7 @@ def task_connection_findings(c: Cluster, framework: Framework, task: Task) -> li
 
 
 def framework_standings(c: Cluster, framework: Framework) -> list[Standing]:
-    """Return the usage and rank of each of the framework's role paths, from the top down."""
+    """Return the usage and rank of the framework, its roles and their ancestors, top down."""
     found = {(each.role, each.framework_id): each for each in c.allocator.standings(c.ledger)}
     keys: list[tuple[str, str]] = []
     for role in framework.roles:

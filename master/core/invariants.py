@@ -152,7 +152,10 @@ def _check_tasks(c: Cluster) -> None:
 
 
 def _check_pauses(c: Cluster) -> None:
-    """Check that exactly the paused tasks lend CPUs, that each has a lease, and none is killed."""
+    """Check that a task lends CPUs if and only if it is paused.
+
+    Each paused task must also have an expiry timer, and must have no pending kill.
+    """
     lenders = {(each, holder) for each, loans in c.ledger.loans().items() for holder in loans}
     tasks = [task for each in c.frameworks.values() for task in each.tasks.values()]
     paused = [task for task in tasks if task.is_paused]

@@ -115,12 +115,12 @@ class Master:
         self.cluster.callers[link] = caller
 
     def link_interrupted(self, link: int) -> None:
-        """Note that a stream's coming disconnect is this master's fault, not the peer's."""
+        """Record that a stream is about to close through this master's fault, not the peer's."""
         if (framework_id := self.cluster.framework_of_link.get(link)) is not None:
             self.cluster.frameworks[framework_id].interrupted = True
 
     def connections_waiting(self, now: Now) -> None:
-        """Note a backlog of new connections, which may include the peers that seem absent."""
+        """Record a connection backlog, which extends timeouts: missing peers may be in it."""
         self.cluster.recovery.arrival_s = now.monotonic_s
 
     def framework_call(self, link: int, call: sched.Call, now: Now) -> None:
@@ -301,7 +301,7 @@ class Master:
             self._compensate_stall(now.monotonic_s - earliest, now)
         c.follow_wall_clock(now)
         if c.past_usage is not None:
-            # Simulations start without `recover`.
+            # Start usage sampling here too, because simulations never call `recover`.
             past_usage.start(c, now)
         if behind:
             c.allocation.behind_s = now.monotonic_s
@@ -327,7 +327,7 @@ class Master:
             watch.send_updates(c, now)
 
     def _extend_timer(self, kind: str, name: str, now: Now) -> bool:
-        """Set an expired timer again if it is too early to act. Return whether it was set."""
+        """Postpone an expired timer if acting on it is unsafe now. Return whether postponed."""
         c = self.cluster
         if kind in identity.DESTRUCTIVE_TIMERS and c.identity.is_suspect:
             c.timers.set((kind, name), now.monotonic_s + c.options.agent_timeout_s)

@@ -1,6 +1,7 @@
 """Store the cluster's security policy, and send it to the agents that do not have it.
 
-The core treats a revision as opaque. The shell validates it and enforces it on this master.
+This module treats a policy revision as opaque. `master.api.operator.security_policy` validates the
+revision and enforces it on this master.
 """
 
 from __future__ import annotations
@@ -16,19 +17,19 @@ from mesos_py.errors import shortened
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import security_pb2 as sec
 
-# Sending a revision to all agents at once could take gigabytes.
+# Distribution is rate-limited, because sending a policy to all agents at once could take gigabytes.
 _INTERVAL_S: Final = 0.1
 _BYTES_PER_INTERVAL: Final = 4 * 1024 * 1024
 _AGENTS_PER_INTERVAL: Final = 500
 
 
 def stored(c: Cluster) -> sec.Revision:
-    """Return the registry's latest revision, whose version is 0 if there is none."""
+    """Return the security policy stored in the registry. Version 0 means that there is none."""
     return c.registry.read(SECURITY_POLICY, sec.Revision()) or sec.Revision()
 
 
 def store(c: Cluster, revision: sec.Revision, done: Callable[[], None], now: Now) -> None:
-    """Write a revision, and distribute it and call `done` once it is durable."""
+    """Store a policy revision. Once it is durable, send it to the agents and call `done`."""
 
     def on_durable(now: Now) -> None:
         distribute(c, revision, now)
@@ -83,8 +84,8 @@ def send_queued(c: Cluster, _: str, now: Now) -> None:
 def _queue_if_behind(c: Cluster, agent: Agent, now: Now) -> None:
     state, status = c.security, agent.policy
     if status is None or not status.digest or not agent.connected:
-        # The agent is too old to support revisions, has no ACLs, or will get the revision when it
-        # reconnects.
+        # Nothing to send: the agent's release does not support policy updates, the agent has no
+        # ACLs, or it will get the policy when it reconnects.
         return
     if not state.paused and (status.version or state.revision.version) and not is_current(c, agent):
         if not state.queue:

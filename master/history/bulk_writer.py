@@ -1,7 +1,7 @@
-"""A child process that stores large batches, so that SQLite does not compete with scheduling.
+"""Write large history batches in a child process, so that SQLite does not slow scheduling.
 
-The child holds no state. If it fails, the master stores the batch itself, which is safe even if
-the child has committed it, because `store.add` keeps one row for each launch.
+The child holds no state. If the child fails, the master writes the batch itself. That is safe even
+if the child had already committed, because `store.add` keeps one row for each launch.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from mesos_py.version import VERSION
 
 log = logs.get("master.history")
 
-# Smaller batches are not worth a process.
+# The master writes smaller batches itself, because the child process's overhead would not pay off.
 MIN_ROWS: Final = 1000
 TIMEOUT_S: Final = 10.0
-# After a failure, the master stores this many large batches itself.
+# After the child process fails, the master writes this many large batches itself before retrying.
 RETRY_BATCHES: Final = 15
 _STORED: Final = b"1"
 
@@ -44,28 +44,28 @@ class Batch(NamedTuple):
 
 
 class BulkWriter:
-    """The master's handle on the child, which starts with the first large batch."""
+    """The master's handle on the writer process, which is started for the first large batch."""
 
     def __init__(self) -> None:
         self._child: tuple[subprocess.Popen[bytes], socket.socket] | None = None
         self._batches_to_skip = 0
 
     def save(self, db: Db, path: Path, batch: Batch) -> None:
-        """Store a batch in the file `path`, on which `db` has begun an empty transaction."""
+        """Store a batch in the database at `path`. `db` must have an open, empty transaction."""
         if len(batch.rows) < MIN_ROWS:
             batch.save(db)
         elif self._batches_to_skip:
             self._batches_to_skip -= 1
             batch.save(db)
         else:
-            # The child needs the write lock.
+            # End the empty transaction, to release SQLite's write lock for the child process.
             db.commit()
             if not self._delegate(path, batch):
                 db.execute("BEGIN IMMEDIATE")
                 batch.save(db)
 
     def close(self) -> None:
-        """End the child, which releases any lock that it holds."""
+        """Kill the writer process, thereby releasing any database lock that it holds."""
         if self._child is not None:
             (process, channel), self._child = self._child, None
             channel.close()
@@ -91,7 +91,8 @@ def _start() -> tuple[subprocess.Popen[bytes], socket.socket]:
     ours, theirs = socket.socketpair()
     with theirs, contextlib.ExitStack() as on_error:
         on_error.enter_context(ours).settimeout(TIMEOUT_S)
-        # In its own session, the child outlasts a Ctrl-C and can store the last batch.
+        # A separate session shields the child from Ctrl-C, so that it can write the last batch at
+        # shutdown.
         argv = [sys.executable, "-P", "-m", __name__, VERSION]
         process = subprocess.Popen(argv, stdin=theirs.fileno(), start_new_session=True)
         on_error.pop_all()
@@ -100,7 +101,7 @@ def _start() -> tuple[subprocess.Popen[bytes], socket.socket]:
 
 def _serve(channel: socket.socket) -> None:
     """Store batches until the master has gone or a write fails."""
-    # The master repeats a failed write, and reports the error in its own log format.
+    # Exit silently on an error. The master retries the write itself, and logs any error.
     with channel.makefile("rb") as reader, contextlib.suppress(Exception):
         while True:
             path, *fields = pickle.load(reader)
@@ -110,6 +111,7 @@ def _serve(channel: socket.socket) -> None:
             channel.sendall(_STORED)
 
 
-# The package may have been upgraded since the master started.
+# Serve only a master of the same version. The package may have been upgraded since the master
+# started.
 if __name__ == "__main__" and sys.argv[1] == VERSION:
     _serve(socket.socket(fileno=sys.stdin.fileno()))

@@ -1,4 +1,4 @@
-"""Copy the records that the master has missed from the agents' histories."""
+"""Fill gaps in the master's task history by copying records from the agents' histories."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ log = logs.get("master.history")
 Fetch: TypeAlias = Callable[[Agent, history_pb2.AgentQuery], Awaitable[history_pb2.AgentPage]]
 
 MAX_PARALLEL: Final = 4
-# After each page, so that copying leaves most of the CPU to scheduling.
+# The sleep after each page of records, so that copying leaves most of the CPU to scheduling.
 PAUSE_S: Final = 0.1
 MAX_RETRY_S: Final = 60.0
 
 
 class CatchUp:
-    """The copying of one leader term. An agent is asked each time that it registers.
+    """A copier that fetches an agent's task history each time the agent registers.
 
     Attributes:
-        idle: Set while no agent is queued or being asked.
+        idle: Set while no agent's history is queued or being copied.
     """
 
     def __init__(
@@ -51,24 +51,24 @@ class CatchUp:
         self._enabled = False
 
     def request(self, agent: Agent) -> None:
-        """Queue an agent that has registered."""
+        """Queue a newly registered agent to have its task history copied."""
         if agent.has_history:
             self._enqueue(agent.agent_id)
             self._dispatch()
         elif agent.has_history is not None or agent.agent_id.startswith(self._cluster.info.id):
-            # The agent first registered in this term, so there is nothing to copy. Other agents of
-            # older releases remain a gap in the history.
+            # There is nothing to copy: the agent's history is empty, or the agent first registered
+            # with this leader. Any other agent without history support is reported as a gap.
             self._copied.add(agent.agent_id)
 
     def request_all(self) -> None:
-        """Queue every agent, because the file has lost records."""
+        """Copy from every agent again, because the master's history file has lost records."""
         self._copied.clear()
         for agent in self._cluster.agents.values():
             if agent.has_history is not None:
                 self._enqueue(agent.agent_id)
 
     def resume(self) -> None:
-        """Start copying and retry the agents that are due. Call it after each successful write."""
+        """Start copying, and retry failed agents that are due. Call after each history write."""
         self._enabled, now_s = True, self._clock.now().monotonic_s
         for agent_id, (_, retry_s) in self._failed.items():
             if retry_s <= now_s and agent_id not in self._copying:
@@ -76,7 +76,7 @@ class CatchUp:
         self._dispatch()
 
     async def wait(self, timeout_s: float) -> None:
-        """Wait for the copying to finish, unless it only retries agents that have failed."""
+        """Wait up to `timeout_s` for copying to finish, unless only retries are in progress."""
         if any(each not in self._failed for each in self._copying):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
@@ -89,7 +89,10 @@ class CatchUp:
         await asyncio.gather(*self._copying.values(), return_exceptions=True)
 
     def uncopied(self) -> dict[str, float]:
-        """Map each agent whose history is not copied yet to when it was lost, or to infinity."""
+        """Return the agents whose history has not been copied yet.
+
+        Each agent maps to the time at which it was lost, or to infinity if it is not lost.
+        """
         c = self._cluster
         found = dict.fromkeys(c.expected, math.inf)
         found.update((each, c.gone[each]) for each in c.gone.keys() - self._copied)
@@ -138,12 +141,13 @@ class CatchUp:
             self._dispatch()
 
     async def _copy_page(self, agent: Agent) -> bool:
-        """Copy the agent's next page, and return whether there are more."""
+        """Copy the next page of an agent's history, and return whether more pages remain."""
         c, agent_id = self._cluster, agent.agent_id
         query = await self._file.read(partial(store.next_query, agent_id=agent_id))
         page = await self._fetch(agent, query)
-        # Records may name other agent IDs: earlier IDs of this work directory or, in a cloned
-        # directory, the ID of another live agent.
+        # A record may have another agent ID. Keep the record if that is a former ID of this agent.
+        # Skip it if the ID belongs to a connected agent, whose work directory must have been
+        # cloned.
         named = {each.task.agent_id.value for each in page.records} - {agent_id}
         foreign = {each for each in named if each in c.agents and c.agents[each].connected}
         now_s = self._clock.now().wall_s

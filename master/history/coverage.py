@@ -1,4 +1,4 @@
-"""Work out what the history may lack within a time window."""
+"""Find the gaps in the task history for a period of time."""
 
 from __future__ import annotations
 

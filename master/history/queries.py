@@ -32,7 +32,7 @@ from mesos_py.v1 import types_pb2 as pb
 GROUPS: Final = ("role", "user")
 VIEW: Final = (Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS, Action.VIEW_EXECUTORS)
 
-# The ID of a page's last row, and the index of the search that matched.
+# The format of a page token: the last row ID of the page, and a position in `_SEARCHES`.
 _PAGE: Final = struct.Struct("!qB")
 _FILTERS: Final = {
     "task_id": "task_id = :task_id",
@@ -48,18 +48,20 @@ _USAGE_FIELDS: Final = (
     *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
     *("paused_hours", "paused_cpu_hours"),
 )
-# The tag of `Task.pause`. Details that lack these bytes need no parsing.
+# The protobuf tag of `Task.pause`. If a row's `details` lacks these bytes, the task was never
+# paused, so the row does not have to be parsed.
 _PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
-# This condition is always true, but lets SQLite seek in the index within each period.
+# The indexes start with the six-hour period of the launch. This always-true condition lists all
+# periods, so that SQLite can seek within each one instead of scanning the index.
 _EACH_PERIOD: Final = f"""{OWN_PERIOD} IN (
     WITH RECURSIVE periods (period) AS (
         SELECT -1 UNION ALL SELECT ({_NEXT_PERIOD}) FROM periods WHERE period IS NOT NULL
     ) SELECT period FROM periods)"""
-# The index and the condition of each search. The index is explicit, because SQLite would prefer the
-# index that avoids a sort.
+# The SQL index and condition for each kind of search. The index is named explicitly, because SQLite
+# would otherwise choose a scan that avoids sorting.
 _SEARCHES: Final = (
     ("by_launch", "task_id = :search"),
     ("by_name", "name = :search AND name != task_id"),
@@ -116,11 +118,12 @@ def _parse_page(token: str) -> tuple[Any, ...]:
 def usage(
     db: Db, query: history_pb2.UsageQuery, live: Sequence[Row], caller: Caller
 ) -> history_pb2.Usage:
-    """Sum the stored and the `live` allocations within a validated query's window."""
+    """Sum the resource usage of stored and `live` tasks within a validated query's time range."""
     names = f"ended, {KEY}, details, {', '.join(Profile._fields)}"
     db.execute(f"CREATE TEMP TABLE live AS SELECT {names} FROM launches {_JOIN} LIMIT 0")
     insert(db, "INSERT INTO live VALUES {}", [(*row[2:6], row[-1], *row[0]) for row in live])
-    # A launch can be in both tables, for example after its agent was unreachable.
+    # Avoid counting a task twice. It can be both stored and live, for example after its agent was
+    # unreachable.
     same = [f"launches.{name} = live.{name}" for name in KEY.split(", ")]
     same.append(f"{PERIOD.format('launches.launched')} = {PERIOD.format('live.launched')}")
     both = f"FROM live CROSS JOIN launches ON {' AND '.join(same)}"
@@ -132,7 +135,7 @@ def usage(
     )
     db.create_function("lost_work", 1, _lost_work, deterministic=True)
     db.create_function("paused_part", 2, _paused_part, deterministic=True)
-    # Only killed and paused tasks are parsed.
+    # Parsing `details` is slow, so do it only for killed or paused tasks.
     columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
         CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
         CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)
@@ -165,13 +168,13 @@ def _lost_work(details: bytes) -> bool:
 
 
 def _paused_part(details: bytes, length_s: float) -> float:
-    """Return the fraction of its life that a task was paused; the history does not say when."""
+    """Return the fraction of its lifetime that a task was paused. Only the total is recorded."""
     paused_s = pb.Task.FromString(details).pause.total_seconds
     return min(paused_s / length_s, 1.0) if paused_s > 0 and length_s > 0 else 0.0
 
 
 def _visible(db: Db, caller: Caller, select_users: str) -> str:
-    """Return the condition for rows that the caller may view, as `Visibility` decides it."""
+    """Return an SQL condition for the rows that the caller may view, matching `Visibility`."""
     if caller.may_all(*VIEW):
         return "1"
     users = [name for (name,) in db.execute(select_users)]

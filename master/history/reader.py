@@ -1,4 +1,4 @@
-"""Answer history and usage requests from the file and the live cluster."""
+"""Answer task history and usage queries from the history database and the running tasks."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from mesos_py.v1 import types_pb2 as pb
 
 R = TypeVar("R", history_pb2.Tasks, history_pb2.Usage)
 
-# How long a request waits for queued records, and for agents that are being copied.
+# How long a query waits for queued records to be written, and for agents' histories to be copied.
 FLUSH_TIMEOUT_S: Final = 5.0
 CATCH_UP_TIMEOUT_S: Final = 2.0
 DISABLED: Final = "this master keeps no history: it needs --work-dir and --history-max-size above 0"
 
 
 class HistoryReader:
-    """The history of one leader term. Without a recorder, the history is disabled."""
+    """The task history's query interface. Without a `Recorder`, the history is disabled."""
 
     def __init__(self, recorder: Recorder | None = None) -> None:
         self._recorder = recorder
@@ -73,7 +73,7 @@ class HistoryReader:
             return None
 
     async def usage(self, given: history_pb2.UsageQuery, caller: Caller) -> history_pb2.Usage:
-        """Sum the allocations within a window. Raises Conflict if the history is unusable."""
+        """Sum the resource usage in a time range. Raises Conflict if the history is unusable."""
         query = history_pb2.UsageQuery(by=given.by or "role", since=given.since)
         if query.by not in queries.GROUPS:
             raise InvalidValue("by", query.by, "must be role or user")
@@ -114,12 +114,13 @@ class HistoryReader:
         try:
             return await recorder.file.read(read, scan=scan)
         except Unavailable as error:
-            # Unavailable would make clients look for another leader.
+            # Raise Conflict instead, because Unavailable would make clients look for another
+            # leader.
             raise Conflict(problem or error.message) from error
 
 
 async def _settle(recorder: Recorder) -> str:
-    """Wait briefly for the file to be current. Return why recent tasks are missing, or ""."""
+    """Wait briefly for pending history writes. Return why recent tasks are missing, or ""."""
     try:
         async with asyncio.timeout(FLUSH_TIMEOUT_S):
             await recorder.flush()

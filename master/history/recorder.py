@@ -23,7 +23,7 @@ MAX_PENDING: Final = 50_000
 
 
 class Recorder:
-    """The core's `Archive` for one leader term.
+    """The `Archive` that writes ended tasks to the history database during one leader term.
 
     Attributes:
         problem: Why the last write failed, or "".
@@ -46,7 +46,7 @@ class Recorder:
         self._failures = file.failures
         self._stopping = False
         self._due = asyncio.Event()
-        # Set after the next write.
+        # Set when the next write attempt finishes, which wakes the callers of `flush`.
         self._written = asyncio.Event()
         c.archive = self
         c.counters.update(history_write_failures=0, history_records_dropped=0)
@@ -71,7 +71,7 @@ class Recorder:
         self.cluster.counters["history_records_dropped"] += count
 
     async def flush(self) -> None:
-        """Wait until the queued records are written, or `problem` says why they are not."""
+        """Wait for an attempt to write the queued records. A failure is reported in `problem`."""
         self._due.set()
         await self._written.wait()
 
@@ -81,7 +81,7 @@ class Recorder:
         self._due.set()
 
     async def run(self) -> None:
-        """Write until stopped."""
+        """Write the queued records periodically until `stop` is called."""
         while not self._stopping:
             await self._write()
             with contextlib.suppress(TimeoutError):
@@ -102,7 +102,8 @@ class Recorder:
             self.problem = error.message
             self._dropped |= dropped
         except Exception:
-            # Retrying a batch that cannot be stored would block all later ones.
+            # Drop the batch. Retrying a batch that can never be stored would block all later
+            # batches.
             log.exception("writing the task history failed")
             self.problem = "the history cannot be written: internal error"
             self.cluster.counters["history_write_failures"] += 1
@@ -127,7 +128,8 @@ class Recorder:
         if dropped:
             store.add_outage(db, now_s, active=True)
         batch = Batch(added, self._limits, now_s, monotonic_s - self._pruned_s)
-        # An outage must be stored in one transaction with the rows that follow it.
+        # If a gap was recorded above, write the rows in the same transaction. The bulk writer would
+        # use a separate one.
         if file_id != self._file_id or dropped or self.file.is_remote:
             batch.save(db)
         else:

@@ -18,16 +18,16 @@ from mesos_py.security.authorization.launches import effective_user
 from mesos_py.v1 import history_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# Values of `kind`. A rejected task was never launched, so its `launched` is its `ended`.
+# Values of the `kind` column. A rejected task never ran, so its launch time is set to its end time.
 TASK: Final = 0
 REJECTED: Final = 1
 EXECUTOR: Final = 2
-# Values of `rank`. Of two records of one launch, the higher rank wins, and then the later one.
-# `store.corrects` describes the one exception.
+# Values of the `rank` column, which says how reliable a record is. If a launch has two records, the
+# higher rank wins, and the later record wins a tie. See `store.corrects` for the exception.
 ESTIMATED: Final = 0
 FROM_MASTER: Final = 1
 FROM_AGENT: Final = 2
-# Later times do not fit in a row ID.
+# Row IDs encode the task's end time, so Unix times above this value would not fit.
 MAX_TIME_S: Final = 8e9
 
 _STATUS: Final = Field(pb.Task.STATUSES_FIELD_NUMBER)
@@ -49,21 +49,22 @@ class Profile(NamedTuple):
     cpus: int
     mem: int
     gpus: int
-    # The agent that supplied the record, if the work directory has a new agent ID.
+    # The agent's current ID, if the agent has re-registered under a new ID since it ran the task.
     successor: str = ""
 
     def key(self) -> int:
-        """Derive the row ID from the contents, so that building a row needs no lookup."""
+        """Return the profile's row ID, a hash of its contents, which avoids a database lookup."""
         digest = hashlib.blake2b(json.dumps(self).encode(), digest_size=8).digest()
         return int.from_bytes(digest, signed=True)
 
     def seed(self) -> int:
-        """Return the initial CRC value for hashing an agent ID into a launch's `origin`."""
+        """Return the CRC seed for the `origin` column, a hash of kind, framework and agent ID."""
         return zlib.crc32(self.framework_id.encode(), self.kind)
 
 
-# The profile, then the columns of `launches` after `id`. sqlite3 binds a bytearray faster than
-# bytes, and a plain tuple is faster to build than a named one.
+# A `Profile`, followed by the columns of the `launches` table except `id`. The types are chosen for
+# speed: sqlite3 binds a bytearray faster than bytes, and a plain tuple is faster to build than a
+# named tuple.
 Row: TypeAlias = tuple[Profile, int, float, str, float, int, str, str, bytearray]
 _Shared: TypeAlias = tuple[Profile, int, int, bytes, object]
 
@@ -82,7 +83,7 @@ class Stored(NamedTuple):
 
 
 class Encoder:
-    """A builder of rows from the core's tasks, with a cache of what they share."""
+    """A converter from tasks to history rows, which caches the columns that tasks share."""
 
     def __init__(self) -> None:
         self._shared: dict[tuple[object, ...], _Shared] = {}
@@ -90,15 +91,16 @@ class Encoder:
     def task(
         self, framework: Framework, task: Task, now_s: float, monotonic_s: float = -math.inf
     ) -> Row:
-        """Describe a task, which ends at `now_s` unless it has released its resources.
+        """Build a task's history row. A task that still holds resources is ended at `now_s`.
 
-        `monotonic_s` is the same time on the monotonic clock, and is needed for a paused task.
+        `monotonic_s` is `now_s` on the monotonic clock. It is needed only for a paused task.
         """
         extras, launched_s, statuses = task.extras, task.launched_wall_s, task.statuses.raw
         user = None if extras is None else extras.user
         key = id(framework.info), id(task.resources), task.role, task.state, user, not launched_s
         profile, number, seed, details, _ = self._shared.get(key) or self._add(key, framework, task)
-        # A plain successful task needs no parsing.
+        # Parse and filter the statuses only if there are more than usual. A typical task just keeps
+        # its last two serialized statuses.
         if len(statuses) > (3 if task.state == TASK_FINISHED else 2):
             statuses = tuple(map(pb.TaskStatus.SerializeToString, kept_statuses([*task.statuses])))
         for raw in statuses[-2:]:
@@ -162,7 +164,7 @@ def _amounts(resources: Resources) -> tuple[int, int, int]:
 
 
 def of_executor(framework: Framework, executor: Executor, now_s: float) -> Row:
-    """Describe an executor's own allocation up to `now_s`."""
+    """Build the history row for an executor's own resources, ending at `now_s`."""
     task = pb.Task(launched_time=executor.launched_wall_s, ended_time=now_s)
     task.task_id.value, task.agent_id.value = executor.executor_id, executor.agent_id
     return _row(_profile(EXECUTOR, TASK_FINISHED, framework, executor), task)
@@ -193,7 +195,7 @@ def of_record(record: history_pb2.Record, supplier_id: str) -> Row:
 
 
 def _row(profile: Profile, task: pb.Task) -> Row:
-    """Build a row, moving the IDs out of `task`."""
+    """Build a history row. The fields that get their own columns are cleared from `task`."""
     agent_id, name = task.agent_id.value, task.name[:MAX_TEXT_CHARS]
     launch = task.task_id.value, task.launched_time, zlib.crc32(agent_id.encode(), profile.seed())
     for field in ("task_id", "agent_id", "framework_id", "name"):

@@ -1,4 +1,4 @@
-"""The history of a master process, whose file outlives its leader terms."""
+"""Manage a master process's task history database, which stays open across leader terms."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesos_py.base.history_file import HistoryFile
 
 
 class TaskHistory:
-    """The owner of the history file and of each term's recorder."""
+    """The task history database, and the `Recorder` that writes to it in each leader term."""
 
     def __init__(self, work_dir: Path, limits: Limits, fetch: Fetch) -> None:
         self._file = HistoryFile(work_dir, SCHEMA)
@@ -22,7 +22,7 @@ class TaskHistory:
         self._running: dict[asyncio.Task[None], Recorder] = {}
 
     def record(self, c: Cluster, clock: Clock) -> Recorder:
-        """Start recording a term. Stop the recorder when the term ends."""
+        """Start a `Recorder` for a leader term. The caller must stop it when the term ends."""
         recorder = Recorder(c, self._file, self._limits, self._fetch, clock)
         task = asyncio.create_task(recorder.run())
         self._running[task] = recorder

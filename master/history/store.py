@@ -78,14 +78,15 @@ _PRESUMED_STATES: Final = (
 def corrects(estimate: str, recorded: str) -> str:
     """Return the SQL condition under which an agent's estimate overrides the recorded end time.
 
-    A master only learns of a reboot afterwards, so its record includes the outage. The agent's
-    estimate shortens such a record, but never replaces a result that the master has seen.
+    A master learns of a host's reboot only afterwards, so its end time includes the downtime. The
+    agent's estimate may shorten such a record, but never replaces a task result that the master
+    received.
     """
     return f"""{estimate}.rank = {ESTIMATED} AND {recorded}.rank = {FROM_MASTER}
         AND ({recorded}.kind = {EXECUTOR} OR {recorded}.state IN {_PRESUMED_STATES})"""
 
 
-# OR FAIL spares SQLite a statement journal.
+# OR FAIL is faster than the default, because SQLite then needs no statement journal for rollback.
 _UPSERT: Final = f"""
     INSERT OR FAIL INTO launches VALUES {{}} ON CONFLICT ({OWN_PERIOD}, {KEY}) DO UPDATE
     SET profile = excluded.profile, details = excluded.details,
@@ -102,9 +103,10 @@ _UPSERT: Final = f"""
 _KEEP: Final = "DO UPDATE SET last = max(last, excluded.last)"
 _COUNTER_BITS: Final = 20
 _PRUNE_ROWS: Final = 500
-# Bounds the size of a transaction after a limit was lowered.
+# Limits how much one transaction deletes, for example after the history's size limit was lowered.
 _MAX_PRUNE_STEPS: Final = 100
-# How much faster than real time the retention clock catches up with the wall clock.
+# Records expire by a stored clock (see `_retention_time`). After the wall clock jumps ahead, the
+# stored clock catches up at this multiple of real time.
 _CATCH_UP_RATE: Final = 10
 
 
@@ -114,7 +116,7 @@ class Limits(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A period that the history file did not record. `active` means that a master was leading."""
+    """A gap in this master's task history. `active` means that some master led during the gap."""
 
     began_s: float
     ended_s: float
@@ -127,7 +129,7 @@ def first_id(ended_s: float) -> int:
 
 
 def add(db: Db, rows: Sequence[Row]) -> None:
-    """Store rows, keeping one for each launch."""
+    """Insert or update history rows, keeping one row for each task launch."""
     if not rows:
         return
     profiles, last_s = {row[1]: row[0] for row in rows}, max(map(itemgetter(2), rows))
@@ -152,15 +154,16 @@ def add(db: Db, rows: Sequence[Row]) -> None:
 
 
 def _retention_time(db: Db, wall_s: float, elapsed_s: float) -> float:
-    """Advance and return the stored clock by which records age.
+    """Advance and return the stored time against which the age of records is measured.
 
-    It follows the wall clock at a limited rate, so that a wrong date cannot erase the history.
+    This time follows the wall clock at a limited rate. A system date that is wrongly set far ahead
+    therefore cannot expire the whole history.
     """
     ends = "SELECT ended FROM launches ORDER BY id {} LIMIT 1"
     if (oldest_s := scalar(db, ends.format("ASC"))) is None:
         return 0.0
     stored_s = get_meta(db, "retention_time") or min(wall_s, scalar(db, ends.format("DESC")))
-    # The clock may jump ahead to the oldest record's time, because that expires no record.
+    # Skipping ahead to the oldest record's end time is safe, because no record expires as a result.
     time_s: float = min(wall_s, max(oldest_s, stored_s + elapsed_s * _CATCH_UP_RATE))
     set_meta(db, "retention_time", max(stored_s, time_s))
     return time_s
@@ -189,9 +192,9 @@ def prune(db: Db, limits: Limits, wall_s: float, elapsed_s: float = 0.0) -> None
 
 
 def begin_term(db: Db, epoch: int, now_s: float, *, damaged: bool) -> None:
-    """Record the outage before a term, or before this file replaced a `damaged` one."""
+    """Record the history gap before this leader term, or before a `damaged` file was replaced."""
     previous = get_meta(db, "epoch")
-    # Nothing precedes the first term of a cluster.
+    # A cluster's first leader term has no gap before it.
     if previous or epoch > 1 or damaged:
         add_outage(db, now_s, active=damaged or epoch != previous + 1)
     set_meta(db, "epoch", epoch)
@@ -205,7 +208,7 @@ def add_outage(db: Db, now_s: float, *, active: bool) -> None:
 
 
 def next_query(db: Db, agent_id: str) -> history_pb2.AgentQuery:
-    """Build the query for those of an agent's records that have not been copied."""
+    """Build the query for the records in an agent's history that have not been copied yet."""
     query = history_pb2.AgentQuery(since=get_meta(db, "pruned_until"))
     for cursor in db.execute("SELECT file_id, sequence FROM agents WHERE id = ?", (agent_id,)):
         query.after.file_id, query.after.sequence = cursor
@@ -213,7 +216,7 @@ def next_query(db: Db, agent_id: str) -> history_pb2.AgentQuery:
 
 
 def advance(db: Db, agent_id: str, page: history_pb2.AgentPage, now_s: float) -> None:
-    """Move an agent's cursor past a page."""
+    """Record that a page of an agent's history is copied, so the next query starts after it."""
     copied_s = scalar(db, "SELECT copied FROM agents WHERE id = ?", agent_id) or 0.0
     mark_lost(db, copied_s, page.lost_until)
     values = (agent_id, page.next.file_id, page.next.sequence, copied_s if page.more else now_s)
@@ -221,7 +224,7 @@ def advance(db: Db, agent_id: str, page: history_pb2.AgentPage, now_s: float) ->
 
 
 def mark_lost(db: Db, began_s: float, ended_s: float) -> None:
-    """Record a gap in an agent's history, if the gap overlaps an outage of this file."""
+    """Record lost history where a gap in an agent's records overlaps a gap in the master's."""
     overlap = "SELECT max(ended) FROM outages WHERE ended > ? AND began < ?"
     if (until_s := scalar(db, overlap, began_s, ended_s)) is not None:
         set_meta(db, "lost_until", max(min(until_s, ended_s), get_meta(db, "lost_until")))

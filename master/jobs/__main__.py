@@ -1,4 +1,7 @@
-"""The child's entry point. The lookup happens here, so that the master imports no framework."""
+"""The job scheduler process's entry point.
+
+The scheduler is loaded here, so that the master process itself imports no framework code.
+"""
 
 from mesos_py.base import plugins
 

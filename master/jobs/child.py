@@ -14,7 +14,7 @@ from mesos_py.v1.jobs_pb2 import Input, Output
 
 # -P keeps the working directory off the import path.
 COMMAND: Final = (sys.executable, "-P", "-m", "master.jobs")
-# A child that takes longer for one round is considered hung.
+# The job scheduler process counts as hung if it takes longer than this to answer one message.
 ROUND_TIMEOUT_S: Final = 60.0
 _TIMEOUT_STEPS: Final = 10
 _MAX_OUTPUT_BYTES: Final = 1 << 30
@@ -22,7 +22,7 @@ _READ_BYTES: Final = 64 * 1024
 
 
 class Child:
-    """One run of the job scheduler. Call `close` to end it."""
+    """One job scheduler process. Call `close` to kill it."""
 
     def __init__(self) -> None:
         """Start the process. Raises OSError."""
@@ -45,11 +45,12 @@ class Child:
         self.pid = self._process.pid
 
     async def exchange(self, message: Input) -> Output:
-        """Run one round. Raises Unavailable if the child exits or hangs."""
+        """Send a message and return the reply. Raises Unavailable if the child exits or hangs."""
         self._round = message.round = self._round + 1
         work = asyncio.create_task(self._exchange(message))
         try:
-            # Short waits, so that a pause of the master does not count against the child.
+            # Split the timeout into short waits. If the master itself stalls, only one wait
+            # expires, so the child is not mistaken for hung.
             for _ in range(_TIMEOUT_STEPS):
                 await asyncio.wait([work], timeout=ROUND_TIMEOUT_S / _TIMEOUT_STEPS)
                 if work.done():
@@ -83,7 +84,7 @@ class Child:
             await loop.sock_sendall(self._socket, recordio.framed(message.SerializeToString()))
             while data := await loop.sock_recv(self._socket, _READ_BYTES):
                 records = self._reader.feed(data)
-                # Reading and decoding a large reply in one step would stall the event loop.
+                # Yield between reads, so that a large reply does not stall the event loop.
                 await asyncio.sleep(0)
                 if records:
                     output = Output.FromString(records[0])

@@ -1,4 +1,4 @@
-"""Log in the holders of job tokens, and keep them within the jobs API."""
+"""Authenticate job tokens, and restrict them to the jobs API."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from mesos_py.v1.jobs_pb2 import Request
 
 
 def login_for(c: Cluster, token: str) -> Login:
-    """Return the owner's login, confined to the token's submission. Raises MesosPyError."""
+    """Authenticate a job token as the job's owner, restricted to that job's submission.
+
+    Raises MesosPyError.
+    """
     if (encoded := c.registry.get(credential_key(token))) is None:
         if rewind.hold_reason(c):
             raise Unavailable("job tokens cannot be checked until the registry has been recovered")
@@ -24,7 +27,10 @@ def login_for(c: Cluster, token: str) -> Login:
 
 
 def check_path(caller: Caller, request: Request) -> None:
-    """Raise Forbidden if a job token is used for the Marathon API, which gRPC also carries."""
+    """Raise Forbidden if a job token is used outside the jobs API.
+
+    The check is needed because the same gRPC method also carries Marathon API requests.
+    """
     if caller.login.scope is not None and not request.path.startswith(f"{PREFIX}/"):
         rule = f"a job's credential is valid only below {PREFIX}"
         raise caller.denied("job_credential", f"{request.method} {request.path}", rule)

@@ -1,7 +1,8 @@
-"""Run the job scheduler for one leader term, and carry out its effects.
+"""Run the job scheduler process for one leader term, and apply its output.
 
-The master and the child take turns. The master makes a round's writes durable before it acts on the
-rest, so the child can be killed at any time.
+In each *round*, the master sends one `Input` and the child answers with one `Output`. The master
+makes the output's registry writes durable before it acts on the output's calls and replies. The
+child can therefore be killed at any time.
 """
 
 from __future__ import annotations
@@ -36,13 +37,14 @@ log = logs.get("master.jobs")
 
 _FIRST_RESTART_S: Final = 0.1
 _MAX_RESTART_S: Final = 10.0
-# A child that ran for this long resets the backoff.
+# The restart backoff is reset once a job scheduler process has run for this long.
 _STABLE_S: Final = 60.0
 _ENDED: Final = "the leadership has ended; the outcome is unknown"
 _LIST_JOBS: Final = make_request("GET", "/jobs")
 _PROBE: Final = make_request("GET", PROBE_PATH)
 _NO_JOBS: Final[dict[str, object]] = {"jobs": [], "orphans": []}
-# Dashboards and scrapers poll these, which must not start a process on a cluster without jobs.
+# Fixed replies for requests that dashboards and scrapers poll. On a cluster without jobs, such
+# polling must not start the job scheduler.
 _EMPTY_LISTINGS: Final[tuple[tuple[Request, object], ...]] = (
     (_LIST_JOBS, _NO_JOBS),
     (make_request("GET", "/endpoints", {"format": "prometheus"}), []),
@@ -57,7 +59,10 @@ _EMPTY_MARATHON_LISTINGS: Final[dict[str, object]] = {
 
 
 def realm_for(guard: Guard, method: str) -> Realm:
-    """Return the realm that protects a request. A job launches tasks, as a framework does."""
+    """Return the authentication realm for a jobs API request.
+
+    Changing a job launches tasks, so it requires authentication whenever frameworks do.
+    """
     if method == "GET":
         return Realm.READ
     launching = (Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS)
@@ -99,7 +104,7 @@ class JobHost:
 
     @property
     def is_started(self) -> bool:
-        """Whether this term has needed the scheduler."""
+        """Whether the job scheduler, which starts on demand, was started in this leader term."""
         return self._task is not None
 
     def resume(self) -> None:
@@ -111,7 +116,7 @@ class JobHost:
                 log.warning("--jobs off: stored jobs keep their tasks, but launch no more")
 
     def login_for(self, token: str) -> Login:
-        """Return the login of a job token. Raises MesosPyError."""
+        """Authenticate a job token. Raises MesosPyError."""
         return credentials.login_for(self._cluster, token)
 
     async def request(
@@ -126,7 +131,7 @@ class JobHost:
         return content_of(await self.forward(caller, make_request(method, path, query, body)))
 
     async def forward(self, caller: Caller, request: Request) -> Response:
-        """Return the scheduler's response. Raises MesosPyError if the request is not passed on."""
+        """Forward a request to the job scheduler. Raises MesosPyError if it is not forwarded."""
         needs_login = realm_for(self._guard, request.method) in self._guard.realms
         if needs_login and request.method != "GET" and caller.principal is None:
             error = Unauthenticated("changing jobs requires a login on this cluster")
@@ -139,7 +144,8 @@ class JobHost:
         if not self.enabled:
             raise Conflict("jobs are disabled on this master (--jobs off)")
         if not self.is_started:
-            # A deposed leader must not report that there are no jobs.
+            # Confirm the leadership first. A deposed leader could wrongly report that there are no
+            # jobs.
             await self._confirm_lease()
         if self._ended:
             raise Unavailable(_ENDED)
@@ -169,9 +175,10 @@ class JobHost:
         self._wake.set()
 
     def identity_changed(self) -> None:
-        """Notify the scheduler when the registry's state suspends or resumes jobs.
+        """Wake the job scheduler when an outdated registry is detected, restored or accepted.
 
-        If the scheduler is not running, start it when agents report tasks of lost jobs.
+        If the job scheduler is not running, start it once agents report tasks of jobs that the
+        registry has lost.
         """
         c = self._cluster
         if self.is_started:
@@ -216,11 +223,11 @@ class JobHost:
             await asyncio.sleep(backoff.next())
 
     async def _run_child(self) -> tuple[MesosPyError, int | None]:
-        """Run a child until it fails. Return the error for clients, and its exit status."""
+        """Run a job scheduler until it fails. Return the error for clients and the exit status."""
         child = None
         error: MesosPyError
         try:
-            # A write of the previous child may still be in flight.
+            # Wait until the previous job scheduler process's registry writes are durable.
             await self._store(())
             child = self._spawn()
             log.info("job scheduler started", pid=child.pid)
@@ -239,7 +246,10 @@ class JobHost:
     # --- Rounds ----------------------------------------------------------------------------------
 
     async def _serve(self, child: Child) -> str:
-        """Run rounds until one raises, or return why the child cannot load its records."""
+        """Exchange messages with the job scheduler until an exception occurs.
+
+        Returns only if the job scheduler cannot load its records, with the reason.
+        """
         self._sent_acls = None
         while True:
             await self._confirm_lease()
@@ -282,7 +292,7 @@ class JobHost:
             self._streams.open(each.stream, each.principal if each.HasField("principal") else None)
         for batch in output.calls:
             self._streams.call(batch.stream, batch.calls)
-            # Let other peers run between batches.
+            # Yield between batches, so that the master can serve other schedulers and agents.
             await asyncio.sleep(0)
             await self._confirm_lease()
         for stream in output.closes:

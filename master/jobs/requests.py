@@ -1,4 +1,4 @@
-"""The requests that wait for the job scheduler, bounded and served in turn by caller."""
+"""Queue API requests for the job scheduler, with per-caller limits and round-robin order."""
 
 from __future__ import annotations
 
@@ -13,24 +13,25 @@ from mesos_py.model.job_requests import AFTER, MAX_BODY_BYTES, error_response
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
 
-# Per principal. Anonymous callers count as one, and so do all job tokens of one owner.
+# The maximum open requests and long polls per principal. All anonymous callers share one limit, and
+# so do all job tokens of one owner.
 MAX_REQUESTS: Final = 64
 MAX_POLLS: Final = 1024
-# The method, path and query.
+# The maximum combined size of a request's method, path and query.
 MAX_HEAD_BYTES: Final = 4096
 _CALLERS_PER_ROUND: Final = 16
 _EVENTS: Final = "/v2/events"
 
 
 class Requests:
-    """The open requests of one leader term. `wake` is called when `fill` has work."""
+    """The unanswered jobs API requests. `wake` is called when there are requests to send."""
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self._wake = wake
         self._ids = itertools.count(1)
         self._replies: dict[int, asyncio.Future[Response]] = {}
-        # The number of open requests by caller. Long polls count separately, so that they never
-        # delay a change.
+        # The number of open requests by caller. Long polls have their own count, so that they
+        # cannot crowd out requests that change jobs.
         self._open: Counter[object] = Counter()
         self._unsent: dict[object, dict[int, Input.Forwarded]] = {}
         self._sent: set[int] = set()
@@ -39,7 +40,8 @@ class Requests:
     async def submit(self, caller: Caller, request: Request) -> Response:
         """Queue a request and wait for its response. Raises TooLarge or Unavailable."""
         _check_size(request)
-        # After a failover, all event streams send their first request at once.
+        # Count an event stream's first request as a long poll too. After a failover, all streams
+        # reconnect at once, and could exceed the lower limit for ordinary requests.
         is_poll = (AFTER in request.query or request.path == _EVENTS) and not request.body
         key = (caller is UNRESTRICTED, caller.principal, caller.login.scope is None, is_poll)
         limit, what = (MAX_POLLS, "long polls") if is_poll else (MAX_REQUESTS, "requests")
@@ -69,7 +71,7 @@ class Requests:
                 self._cancelled.append(number)
 
     def fill(self, message: Input) -> None:
-        """Add one request of each caller whose turn it is."""
+        """Add the next requests to a message for the job scheduler, taking callers round-robin."""
         message.cancelled.extend(self._cancelled)
         self._cancelled.clear()
         for key in list(itertools.islice(self._unsent, _CALLERS_PER_ROUND)):
@@ -79,7 +81,8 @@ class Requests:
                     self._sent.add(number)
             if queue:
                 self._unsent[key] = queue
-            # Decoding several large replies at once would stall the event loop.
+            # Send at most one request with a large reply per message, because decoding several
+            # large replies at once would stall the event loop.
             if message.requests and _may_have_large_reply(message.requests[-1].request):
                 break
         if self._unsent:
@@ -99,7 +102,7 @@ class Requests:
 
 
 def _next_ids(queue: dict[int, Input.Forwarded]) -> list[int]:
-    """Return the first request, and the event polls that can share its reply."""
+    """Return the ID of the first request, plus the IDs of identical polls for events."""
     first = next(iter(queue.values()))
     request = first.request
     if request.path != _EVENTS or AFTER not in request.query:

@@ -1,4 +1,4 @@
-"""Tell the job scheduler about a suspect, restored or accepted registry."""
+"""Tell the job scheduler when the registry seems outdated, or has been restored or accepted."""
 
 from __future__ import annotations
 
@@ -23,17 +23,18 @@ def hold_reason(c: Cluster) -> str:
 
 
 def check_request(c: Cluster, request: Request) -> None:
-    """Raise MesosPyError for a request that the stored jobs cannot answer yet."""
+    """Raise MesosPyError for a request that is unsafe while the stored jobs may be outdated."""
     if request.method != "GET":
         if c.identity.is_suspect:
             raise Conflict(c.identity.warning)
     elif (reason := hold_reason(c)) and not request.path.startswith(f"{PREFIX}/jobs"):
-        # A load balancer keeps its backends after an error, but not after an outdated list.
+        # Fail instead of returning outdated endpoints. A load balancer keeps its current backends
+        # after an error, but would replace them with an outdated list.
         raise Unavailable(reason)
 
 
 def reported_tasks(c: Cluster) -> Iterator[Task]:
-    """Yield the newly reported tasks of jobs that may predate the rewind."""
+    """Yield newly reported job tasks that may have started before the last restore or accept."""
     until_s = c.identity.record.rewind.restore_time.nanoseconds / 1e9 + _CLOCK_ERROR_S
     for agent_id in sorted(each for each in c.identity.reported if each in c.agents):
         for framework_id, task_id in sorted(c.agents[agent_id].tasks):
@@ -43,7 +44,7 @@ def reported_tasks(c: Cluster) -> Iterator[Task]:
 
 
 def fill(c: Cluster, message: Input) -> None:
-    """Add the state of the registry to a round's input, with the newly reported tasks."""
+    """Add the registry's recovery state and newly reported tasks to the job scheduler's input."""
     state = c.identity
     message.hold = hold_reason(c)
     if state.is_suspect or not state.record.rewind.id:

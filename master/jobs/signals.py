@@ -1,4 +1,4 @@
-"""Send the signals of submissions. The job scheduler authorizes the request and picks the tasks."""
+"""Signal a submitted job's tasks, once the job scheduler has authorized and listed them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _MAX_NAMED_TASKS: Final = 20
 
 
 def is_granted(request: Request, response: Response) -> bool:
-    """Return whether the scheduler has answered a request with tasks to signal."""
+    """Return whether the job scheduler has approved a request to signal a job's tasks."""
     path = request.path
     is_signal = path.startswith(f"{PREFIX}/submissions/") and path.endswith(":signal")
     return is_signal and response.status == 200
@@ -51,6 +51,7 @@ def _failure(name: str, sent: int, errors: list[MesosPyError]) -> MesosPyError:
     if unnamed := len(errors) - len(reasons):
         reasons.append(f"and {unnamed} more")
     text = f"{name} was sent to {sent} of {sent + len(errors)} tasks: {'; '.join(reasons)}"
-    # Clients repeat a request after Unavailable, which must not signal any task twice.
+    # Clients retry after Unavailable. Use that error only if no signal was sent, so that no task is
+    # signalled twice.
     may_repeat = not sent and all(isinstance(each, Unavailable) for each in errors)
     return Unavailable(text) if may_repeat else Conflict(text)

@@ -15,18 +15,24 @@ _PEER = "job scheduler"
 
 
 class OwnerStreams:
-    """The links of one child, by its own stream numbers. `wake` is called when `fill` has work."""
+    """The scheduler streams of one job scheduler process, keyed by that process's numbers.
+
+    `wake` is called when there are events for `fill` to send.
+    """
 
     def __init__(self, handler: StreamHandler, policy: Policy, wake: Callable[[], None]) -> None:
         self._handler = handler
         self._policy = policy
         self._wake = wake
         self._links: dict[int, Link] = {}
-        # The streams with something to report, oldest first.
+        # The streams that have queued events or have closed, oldest first.
         self._ready: dict[int, None] = {}
 
     def open(self, stream: int, principal: str | None) -> None:
-        """Open a stream as `principal`. No other transport takes a principal without proof."""
+        """Open a scheduler stream as `principal`.
+
+        Only the job scheduler is trusted to name a principal without presenting credentials.
+        """
         self.close(stream)
         notify = partial(self._notify, stream)
         link = self._links[stream] = self._handler.links.open(_PEER, notify)
@@ -34,7 +40,7 @@ class OwnerStreams:
         self._handler.attach(link, Caller(self._policy, Login(principal, JOB_LOGIN), _PEER))
 
     def call(self, stream: int, calls: bytes) -> None:
-        """Pass a batch of calls to the core. The caller must have just checked the lease."""
+        """Handle a batch of scheduler calls. The caller must have just checked the leader lease."""
         link = self._links.get(stream)
         if link is not None and link.queue.closed is None:
             self._handler.handle_message(link, calls)
@@ -50,7 +56,7 @@ class OwnerStreams:
             self.close(stream)
 
     def fill(self, message: Input) -> None:
-        """Add a bounded batch of queued events, and the streams that have ended."""
+        """Add a bounded batch of events, and the closed streams, to the job scheduler's input."""
         items, size = MAX_BATCH_ITEMS, MAX_BATCH_BYTES
         while self._ready and items > 0 and size > 0:
             stream = next(iter(self._ready))

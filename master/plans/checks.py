@@ -39,9 +39,12 @@ _REQUIRES: Final = {
 
 
 class Capacity(NamedTuple):
-    """The size of a group in plan units, and its number of agents.
+    """The capacity of one resource group.
 
-    `owned_hosts` holds, by interval and owner, the part of `units` that is on the owner's hosts.
+    Attributes:
+        units: The total capacity, in slots or in the resources that the plan counts.
+        hosts: The number of agents.
+        owned_hosts: By interval and consumer, the capacity of the hosts that the consumer owns.
     """
 
     units: Vector
@@ -132,7 +135,7 @@ def check(
 
 
 def _parts(plan: Plan, intervals: Sequence[str]) -> Iterator[tuple[Group, str, str]]:
-    """Yield each group and interval with "" for its unowned agents, and with each host owner."""
+    """Yield each (group, interval, host owner) to check. The owner "" means the unowned agents."""
     owners = {interval: ("", *plan.owned_hosts(interval)) for interval in intervals}
     for group, interval in itertools.product(plan.groups, intervals):
         yield from ((group, interval, owner) for owner in owners[interval])
@@ -150,7 +153,7 @@ def periods(plan: Plan) -> list[str]:
 
 
 def _check_share_reclaim(plan: Plan, wait_s: float) -> Iterator[Problem]:
-    """Warn about settings that have little effect because shares are rarely reclaimed."""
+    """Warn about reclaim settings that have little effect under a long `--fair-share-wait`."""
     reason = (
         "has little effect: beyond ownership, tasks that are over a minute old and not preemptible "
         f"are reclaimed only after the master's --fair-share-wait of {duration_text(wait_s)}"
@@ -232,7 +235,7 @@ def _check_unused(plan: Plan, used: set[tuple[str, str]]) -> Iterator[Problem]:
 
 
 class _Auditor:
-    """The checks of one group, or of one consumer's hosts in it, in one interval."""
+    """A validator for one resource group, or one consumer's hosts in it, in one time interval."""
 
     def __init__(self, tree: Tree, capacity: Capacity | None, interval: str) -> None:
         self._tree = tree
@@ -354,7 +357,7 @@ class _Auditor:
             yield self._problem("E09", node, "limit", f"is less than owned, {settings.owned}")
 
     def _check_hosts_within_limits(self) -> Iterator[Problem]:
-        """Reject a limit that is too low for the hosts that the leaves below it own."""
+        """Reject a limit that is smaller than the hosts owned by the consumers that it covers."""
         tree, sizes = self._tree, self._size.owned_hosts.get(self._interval, {})
         leaves = [
             (tree.by_path[p], size) for p, size in sizes.items() if p not in tree.plan.branches

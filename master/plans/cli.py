@@ -381,8 +381,8 @@ def _apply(
     # Check first, because that reports every problem.
     review = client.check_plan(text, if_version=if_version, drop_roles=drop_roles, dry_run=dry_run)
     codes = [each.code for each in review.problems]
-    # If the master does not follow plans, try to apply even an invalid plan. The master's refusal
-    # is more useful than the plan's errors.
+    # If the master does not run the plan allocator, send even an invalid plan. The master's refusal
+    # then names the real problem, which is more useful than the plan's errors.
     if not dry_run and (NOT_FOLLOWED in codes or not any(code.startswith("E") for code in codes)):
         review = client.apply_plan(
             text, if_version=review.version, message=message, drop_roles=drop_roles

@@ -66,7 +66,7 @@ def survey(plan: Plan, agents: Collection[AgentRow]) -> tuple[dict[str, Capacity
 def _owned_hosts(
     plan: Plan, agents: Collection[tuple[AgentRow, Vector]]
 ) -> dict[str, dict[str, Vector]]:
-    """Sum the sizes of some agents by interval and owner."""
+    """Sum the capacity of the owned hosts among `agents`, by interval and owning consumer."""
     found: dict[str, dict[str, Vector]] = {}
     for interval in changes(plan):
         owners, sums = HostOwners(plan, interval), found.setdefault(interval, {})

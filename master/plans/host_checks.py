@@ -1,4 +1,4 @@
-"""Check the hosts that the consumers of a plan own, alone and against the agents of a cluster."""
+"""Validate a plan's `owned_hosts` settings, both by themselves and against the cluster's agents."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _MAX_NAMED: Final = 5
 
 
 def changes(plan: Plan) -> list[str]:
-    """Return "" for the base values, and the names of the intervals that set `owned_hosts`."""
+    """Return the intervals that set `owned_hosts`, preceded by "" for the plan's base settings."""
     return ["", *(i.name for i in plan.intervals if any(_KEY in row for row in i.rows.values()))]
 
 
 def check_names(plan: Plan, periods: Collection[str]) -> Iterator[Problem]:
-    """Reject a host that two consumers name at the same time, unless one is below the other."""
+    """Reject a host that two consumers own at once, unless one is an ancestor of the other."""
     reported: set[tuple[str, str]] = set()
     for interval in periods if plan.host_owners else ():
         owners: dict[str, str] = {}

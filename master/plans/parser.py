@@ -31,9 +31,9 @@ MAX_BYTES: Final = 448 * 1024
 MAX_ENTRIES: Final = {"consumer": 10_000, "group": 32, "interval": 48}
 # Bounds the work of checking: consumers x groups x intervals.
 MAX_CELLS: Final = 200_000
-# Each group keeps separate accounts for each consumer that owns hosts: groups x such consumers.
+# The maximum of groups times host-owning consumers. The allocator keeps a `Book` for each pair.
 MAX_HOST_BOOKS: Final = 256
-# The host names in all `owned_hosts` settings together.
+# The maximum total number of host names in all `owned_hosts` settings.
 MAX_OWNED_HOSTS: Final = 200_000
 MAX_DIMENSIONS: Final = 8
 MAX_PROBLEMS: Final = 100
@@ -353,7 +353,8 @@ class _Reader:
         return settings
 
     def _owned_hosts(self, value: Any) -> Hosts:
-        # Ranges let a small file name very many hosts, so none are expanded beyond the limit.
+        # Stop expanding host ranges once the limit is exceeded, because a small file could
+        # otherwise expand to a huge number of names.
         found = v.owned_hosts(value) if self._owned_hosts_left >= 0 else Hosts()
         self._owned_hosts_left -= len(found.names)
         if self._owned_hosts_left < 0:
@@ -396,7 +397,7 @@ class _Reader:
     def _host_owners(
         self, consumers: Mapping[str, Consumer], groups: tuple[Group, ...]
     ) -> tuple[str, ...]:
-        """Return the consumers that own hosts at some time, the deepest first."""
+        """Return the consumers that own hosts in any interval, the most deeply nested first."""
         found = set()
         for place, settings in self._settings:
             if "owned_hosts" in settings and place.group:

@@ -8,7 +8,7 @@ from typing import Final
 
 from mesos_py.errors import InvalidValue, shown
 
-# The code of the warning that the master runs another allocator.
+# The warning code for a plan that has no effect, because the master runs a different allocator.
 NOT_FOLLOWED: Final = "W10"
 
 

@@ -17,7 +17,7 @@ from mesos_py.errors import InvalidValue
 
 # As a demand: as much as there is.
 EVERYTHING: Final = ("max", "all", "inf")
-# The fields of a `Target` after `want`.
+# The `Target` fields that are summed over the parts of a group: all fields except `want`.
 _SUMMED: Final = ("own", "share", "borrow", "lent", "kept", "total")
 _COUNT: Final = re.compile(r"[0-9]{1,15}")
 
@@ -152,7 +152,7 @@ def _with_hosts(
 def _remaining(
     tree: Tree, column: Column, number: int, capacity: Capacity, parts: Mapping[str, list[Target]]
 ) -> Column:
-    """Reduce the limits of one dimension by the targets in the other parts of the group."""
+    """Reduce one resource's limits by what consumers already get on the group's other hosts."""
     limit, share_limit, borrow = list(column.limit), list(column.share_limit), list(column.borrow)
     for index, node in tree.limited.items():
         span = slice(index, node.end)

@@ -36,7 +36,10 @@ _HOST_RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 
 
 def _converter(validator: Callable[..., T], *args: object, **options: object) -> Callable[[Any], T]:
-    """Adapt a validator from `fields`. Only its reason is kept; the parser knows the location."""
+    """Wrap a validator from `fields`, keeping only the reason of its errors.
+
+    The plan parser adds the location of the invalid value itself.
+    """
 
     def convert(value: Any) -> T:
         try:

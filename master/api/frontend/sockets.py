@@ -17,7 +17,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 
-# This is below the size at which malloc maps new pages for each read.
+# Stay below malloc's mmap threshold. A larger buffer would map new pages for every read.
 _READ_BYTES: Final = 64 * 1024
 _MAX_EVENTS: Final = 4096
 _IN: Final = 1
@@ -36,7 +36,7 @@ class Poller:
         self._watching = False
 
     def start(self) -> None:
-        """Poll as soon as a socket is ready."""
+        """Start watching the sockets, and poll as soon as one is ready."""
         if not self._watching:
             self._watching = True
             self._loop.add_reader(self.epoll.fileno(), self._poll)
@@ -83,7 +83,10 @@ class SocketTransport:
     )
 
     def __init__(self, descriptor: int, poller: Poller, on_closed: Callable[[], None]) -> None:
-        """Take over a connected socket. Closes it and raises OSError if the client has left."""
+        """Take ownership of a connected socket.
+
+        If the client has already disconnected, close the socket and raise OSError.
+        """
         with socket.socket(fileno=descriptor) as connected:
             connected.setblocking(False)
             self._peer: object = connected.getpeername()
@@ -93,7 +96,7 @@ class SocketTransport:
         self._protocol: asyncio.Protocol | None = None
         self._unsent: bytearray | None = None
         self._high_bytes = _READ_BYTES
-        # The events for which the socket is registered.
+        # The epoll event mask with which the socket is registered.
         self._events = 0
         self._reading = True
         self._closing = self._aborted = self._writing_paused = False
@@ -114,7 +117,11 @@ class SocketTransport:
             self._update_events()
 
     def handle(self, events: int) -> bool:
-        """Read or write after a poll. Return whether a bulk transfer needs the next poll soon."""
+        """Handle the socket's epoll events.
+
+        Returns true during a bulk transfer, so that the poller skips its pause before the next
+        poll.
+        """
         protocol, has_more = self._protocol, False
         if protocol is None:
             return False
@@ -219,7 +226,8 @@ class SocketTransport:
         if events == self._events:
             return
         if not events:
-            # epoll would report a reset even for an empty mask, in every poll.
+            # Unregister instead of setting an empty mask. Even with an empty mask, epoll would
+            # report a reset connection in every poll.
             self._poller.epoll.unregister(self._descriptor)
         elif self._events:
             self._poller.epoll.modify(self._descriptor, events)

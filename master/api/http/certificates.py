@@ -40,7 +40,7 @@ class CertificatesApi:
         self._led_cluster = led_cluster
 
     def add_to(self, routes: Routes) -> None:
-        """Register the route, which checks the signature of a request instead of a login."""
+        """Register the route as public. The handler verifies each request's signature itself."""
         routes.add(requests.PATH, self._answer, exact=True, access=PUBLIC)
 
     async def _answer(self, http: web.Request) -> web.StreamResponse:

@@ -61,7 +61,7 @@ class JobsApi:
                 raise InvalidValue("query", name, "is given more than once")
             query[name] = value
         body = await self._server.body(request, MAX_BODY_BYTES)
-        # Normalize as the routing table does.
+        # Remove repeated and trailing slashes, as the router did when it matched this path.
         path = "".join(f"/{part}" for part in request.path.split("/") if part)
         forwarded = raw_request(request.method, path.removeprefix("/master"), query, body)
         return _as_http(await jobs.forward(access.caller_of(request), forwarded))

@@ -14,7 +14,10 @@ from mesos_py.http.server import HttpServer, Routes, as_json
 
 
 def add_discovery_route(routes: Routes, leader_state: LeaderState) -> None:
-    """Register `/metrics/agents`. Without a leader it fails, so Prometheus keeps its targets."""
+    """Register `/metrics/agents`, the Prometheus service discovery route.
+
+    Without a leader the route returns an error, so that Prometheus keeps its last list of targets.
+    """
 
     async def answer(request: web.Request) -> web.StreamResponse:
         return as_json(agent_targets(require_operator(leader_state, request).cluster))

@@ -62,7 +62,8 @@ class OperatorApi:
         caller = caller_of(request)
         spec = spec_of(call)
         if spec.served_by_http:
-            # OperatorService authorizes all other calls.
+            # Authorize here, because this call bypasses `OperatorService`, which authorizes the
+            # others.
             spec.requires(caller, call)
         if file_call is not None:
             handler = _FILE_HANDLERS[call.type]

@@ -40,7 +40,7 @@ class MasterHttpServer:
         self.routes = Routes("master")
         self.server = HttpServer(self.routes, limits, guard)
         self._leader_state = leader_state
-        # Done when the master has started.
+        # A future that completes when the master has finished starting.
         self.starting: asyncio.Future[None] | None = None
         scheduler = SchedulerApi(
             self.server, leader_state, heartbeat_after_event=heartbeat_after_event

@@ -22,7 +22,7 @@ class Client(Protocol):
 
 
 class CallStream(Protocol):
-    """The part of `Stream` that a call uses, which a stream in a front end provides too."""
+    """The stream interface that a gRPC call uses. `Stream` and `RemoteStream` implement it."""
 
     answered: bool
     done: bool

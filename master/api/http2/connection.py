@@ -119,7 +119,8 @@ class Connection(asyncio.Protocol):
         self._waiting: dict[int, Stream] = {}
         self._unparsed = b""
         self._preface_received = self._closed = self._deferred = False
-        # See `add_pending`. While blocked, input is deferred but has no place in the fair queue.
+        # The bytes of input that wait for the scheduling process. Above MAX_PENDING_BYTES, the
+        # connection is blocked: it parses no more input until `add_pending` lowers the count.
         self._pending_bytes = 0
         self._blocked = False
         # The type that the next frame must have, if any.
@@ -175,7 +176,7 @@ class Connection(asyncio.Protocol):
         self._listener.ended()
 
     def add_pending(self, size: int) -> None:
-        """Count input that waits for another process, or with a negative size, release it."""
+        """Add `size`, which may be negative, to the input that awaits the scheduling process."""
         self._pending_bytes += size
         if self._blocked and self._pending_bytes <= limits.MAX_PENDING_BYTES:
             self._blocked = False
@@ -494,7 +495,8 @@ class Connection(asyncio.Protocol):
             # REFUSED_STREAM tells the peer that a retry is safe.
             stream.reset(Code.REFUSED_STREAM)
         elif found is None:
-            # Only this call fails, because a proxy may share the connection among its clients.
+            # Fail only this call and keep the connection, which a proxy may share among many
+            # clients.
             text = f"metadata exceeds the limit of {limits.MAX_HEADER_BYTES} bytes"
             stream.finish(frames.trailer(status.RESOURCE_EXHAUSTED, text))
         elif found.get("content-type", "").partition(";")[0].rstrip().lower() not in _CONTENT_TYPES:

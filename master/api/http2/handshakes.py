@@ -14,15 +14,17 @@ from typing import Final, Protocol
 
 from master.api.runtime.fair_queue import FairQueue
 
-# A backlog is reported each time that it has lasted this long.
+# While handshakes are backlogged, the backlog is reported at this interval.
 BACKLOG_S: Final = 1.0
-# Steps that the worker thread takes and returns at a time.
+# The number of handshake steps that are handed to the worker thread at a time.
 BATCH: Final = 16
-# The maximum number of handshake steps in progress: enough to keep the thread busy during a long
-# loop iteration, but few enough that their clients are still waiting afterwards.
+# The maximum number of handshake steps handed to the worker thread. Too few would leave the thread
+# idle during a long event loop iteration. With too many, clients would time out before their step
+# runs.
 MAX_RUNNING: Final = 128
-# Time per loop iteration for finishing steps. It is separate from the fair queue's budget, because
-# the traffic of connected agents would otherwise crowd out the agents that are still waiting.
+# The time budget for `finish_step` calls in each event loop iteration. It is separate from
+# `FairQueue`'s budget, so that traffic from connected agents cannot starve agents that are still
+# connecting.
 FINISH_S: Final = 0.01
 
 
@@ -93,7 +95,7 @@ class Handshakes:
             timeout.cancel()
 
     def abort_all(self) -> None:
-        """Disconnect the clients and end the worker thread, when the server stops."""
+        """Abort all unfinished handshakes and stop the worker thread. Called at shutdown."""
         for handshake in list(self.timeouts):
             handshake.abort()
         self._worker.shutdown(wait=False)
@@ -104,7 +106,7 @@ class Handshakes:
             self._loop.call_soon(self._dispatch)
 
     def _dispatch(self) -> None:
-        """Finish the worker thread's steps, send it more, and report a lasting backlog."""
+        """Finish completed handshake steps, start more in the worker, and report any backlog."""
         self._dispatch_due = False
         self._finish_steps()
         while self._running + BATCH <= MAX_RUNNING and (batch := self._next_batch()):

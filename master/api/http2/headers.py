@@ -16,7 +16,8 @@ from hpack import Decoder, HPACKError, OversizedHeaderListError
 from master.api.http2 import limits
 from master.api.http2.frames import DEFAULT_TABLE_BYTES, Code, ProtocolError
 
-# Each entry holds at most a block, its headers and two tables: about 90 KB of strings.
+# A cache entry takes up to about 90 KB: the encoded header block, the decoded headers, and the
+# HPACK tables before and after decoding.
 _CACHE_ENTRIES: Final = 128
 # Added to the size of each header (RFC 9113, section 6.5.2).
 _HEADER_OVERHEAD_BYTES: Final = 32
@@ -34,9 +35,10 @@ INITIAL_TABLE: Final = Table()
 
 @functools.lru_cache(maxsize=_CACHE_ENTRIES)
 def decode(table: Table, block: bytes) -> tuple[Table, Mapping[str, str] | None]:
-    """Return the table after `block`, and the first value of each header. Raises ProtocolError.
+    """Decode an HPACK header block. Raises ProtocolError.
 
-    The headers are None if they exceed MAX_HEADER_BYTES.
+    Returns the updated dynamic table, and the first value of each header. The headers are None if
+    they exceed MAX_HEADER_BYTES.
     """
     decoder = Decoder(limits.MAX_HEADER_BLOCK_BYTES)
     state = decoder.header_table

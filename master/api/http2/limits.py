@@ -11,20 +11,21 @@ from typing import Final
 from master.api.http2.frames import FRAME_BYTES, Code, ProtocolError
 
 MAX_STREAMS: Final = 100_000
-# A call with more decoded headers fails.
+# A call fails if its decoded headers are larger than this.
 MAX_HEADER_BYTES: Final = 16 * 1024
-# A larger block, before or after HPACK decoding, ends the connection: the HPACK table depends on
-# every block, so one cannot be skipped.
+# A header block above this size, encoded or decoded, closes the connection. The block cannot simply
+# be skipped, because every block updates the connection's HPACK table.
 MAX_HEADER_BLOCK_BYTES: Final = 64 * 1024
 MAX_CONTINUATIONS: Final = 16
 MAX_SETTINGS_ENTRIES: Final = 32
 # Maximum frames requiring a reply that a peer may send while it is not reading.
 MAX_UNREAD: Final = 100_000
-# Calls that need no login: the number per connection, and the size of a request.
+# Limits for unauthenticated calls: the number open per connection, and the request size.
 MAX_PUBLIC_CALLS: Final = 100
 MAX_PUBLIC_MESSAGE_BYTES: Final = FRAME_BYTES
-# A front end stops reading a connection while this much of its input waits for the scheduling
-# process. A stream whose login is being checked counts as POSTPONED_STREAM_BYTES plus its data.
+# A front end stops reading from a connection while MAX_PENDING_BYTES of input wait for the
+# scheduling process. A stream that is being authenticated counts as POSTPONED_STREAM_BYTES plus its
+# data.
 MAX_PENDING_BYTES: Final = 1024 * 1024
 POSTPONED_STREAM_BYTES: Final = 4096
 

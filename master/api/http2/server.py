@@ -34,7 +34,7 @@ class LinkRequest(NamedTuple):
 
 
 class FrontEnds(Protocol):
-    """Other processes that can serve connections."""
+    """The pool of front-end processes to which the server can hand connections."""
 
     def take(self, accepted: socket.socket) -> bool:
         """Take over a connection, or return False to leave it to the server."""
@@ -54,8 +54,8 @@ class Http2Server:
         self.guard = guard
         self._methods: dict[str, Any] = {}
         self._public_methods: dict[str, Any] = {}
-        # The calls without a login on each connection. Finished calls are removed only at the
-        # connection's next such call.
+        # The unauthenticated calls on each connection. Finished calls are removed lazily, when the
+        # connection starts another unauthenticated call.
         self._public_calls: dict[Client, list[CallStream]] = {}
         self._stream_realms: dict[str, Realm] = {}
         self._wait_for_streams: Callable[[], Awaitable[Streams]] | None = None
@@ -84,7 +84,7 @@ class Http2Server:
             self._methods[f"/{service}/{name}"] = handler
 
     def add_public_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
-        """Register methods that need no login and take one small request."""
+        """Register methods that require no authentication and take one small request."""
         for name, handler in handlers.items():
             self._public_methods[f"/{service}/{name}"] = handler
 
@@ -145,7 +145,7 @@ class Http2Server:
         return TlsLayer(tls.context("h2"), connection, self._handshakes)
 
     def report_backlog(self) -> None:
-        """Tell the core that handshakes are waiting."""
+        """Report a TLS handshake backlog, so that the master does not time out waiting peers."""
         if (streams := self.current_streams()) is not None:
             shell = streams.agents.shell
             shell.core.connections_waiting(shell.now())
@@ -182,7 +182,7 @@ class Http2Server:
     def route(
         self, stream: CallStream, path: str, authorization: str | None
     ) -> UnaryCall | LinkRequest | None:
-        """Authenticate a new stream and find its handler, or finish the stream and return None."""
+        """Authenticate a new stream and find its handler. On failure, end it and return None."""
         if path in self._public_methods:
             return self._public_call(stream, self._public_methods[path])
         realm, handler = self._stream_realms.get(path), self._methods.get(path)
@@ -212,7 +212,10 @@ class Http2Server:
         self._public_calls.pop(connection, None)
 
     async def wait_for_streams(self) -> Streams:
-        """Return the handlers of the current or an imminent term, or raise NotLeader."""
+        """Return the leader's stream handlers, waiting if this master is about to lead.
+
+        Raises NotLeader otherwise.
+        """
         assert self._wait_for_streams is not None
         return await self._wait_for_streams()
 
@@ -228,7 +231,7 @@ class Http2Server:
         return UnaryCall(stream, handler, Context(connection.peer, None, None), self.spawn)
 
     def spawn(self, work: Any) -> asyncio.Task[None]:
-        """Start a task that `stop` cancels."""
+        """Start an asyncio task that is cancelled when the server stops."""
         task: asyncio.Task[None] = asyncio.create_task(work)
         self._calls.add(task)
         task.add_done_callback(self._calls.discard)

@@ -76,7 +76,7 @@ class StreamTransport(Protocol):
         ...
 
     def add_pending(self, size: int) -> None:
-        """Count input that waits for another process, or with a negative size, release it."""
+        """Add `size`, which may be negative, to the input that awaits the scheduling process."""
         ...
 
 
@@ -138,11 +138,11 @@ class Stream:
         return not (self._unsent or self.done or self.connection.paused) and self.window > 0
 
     def wait(self) -> None:
-        """Have the receiver's `writable` called when the stream is `ready` again."""
+        """Request a call of `Receiver.writable` when the stream can send again."""
         self.connection.wait(self)
 
     def postpone(self) -> None:
-        """Keep incoming data without decoding it. `resume` must follow, even after a reset."""
+        """Buffer incoming data undecoded. The caller must call `resume`, even after a reset."""
         self._postponed = bytearray()
         self.connection.add_pending(POSTPONED_STREAM_BYTES)
 

@@ -25,9 +25,10 @@ _CHUNK_BYTES: Final = _RECORD_BYTES
 
 
 class TlsLayer(asyncio.Protocol):
-    """The protocol of a TCP connection, and the transport of `inner` after the handshake.
+    """A TLS layer that acts as the protocol of a TCP connection and the transport of `inner`.
 
-    Subclassing `asyncio.Transport` would add a slot that overlaps a compiled class's fields.
+    The class does not subclass `asyncio.Transport`, because that base class has a slot that would
+    overlap this class's fields when compiled with mypyc.
     """
 
     __slots__ = (
@@ -51,7 +52,8 @@ class TlsLayer(asyncio.Protocol):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._inner = inner
         self._handshakes = handshakes
-        # Whether a handshake step is queued or running, and whether the ServerHello was sent.
+        # `_queued` is set while a handshake step is queued or running. `_replied` is set once the
+        # ServerHello has been sent.
         self._established = self._queued = self._replied = False
         # Input for the next handshake step. A running step may be in another thread, so nothing
         # else may touch `_tls` or its buffers until the step has finished.

@@ -119,7 +119,7 @@ class Logins:
         return caller
 
     def is_complete(self, pid: Pid, source_ip: str, now_s: float) -> bool:
-        """Return whether a scheduler has logged in recently, or needs no login."""
+        """Return whether a scheduler has authenticated recently, or authentication is optional."""
         return not self.required or self._callers.get((source_ip, pid), now_s) is not None
 
     def _check_failures(self, peer: Peer, now_s: float) -> None:

@@ -94,7 +94,7 @@ class DriverApi:
         await handler(streams, peer, message.body)
 
     def is_trusted(self, pid: Pid, source_ip: str) -> bool:
-        """Return whether a sender has logged in or needs no login."""
+        """Return whether a sender has authenticated, or authentication is optional."""
         session = self._sessions.get(pid)
         if session is not None and session.peer.source_ip == source_ip:
             return True

@@ -14,8 +14,8 @@ from master.core.agents.registry_record import record_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 
-# The maximum number of per-agent series in one metric, which a large outage could otherwise
-# inflate.
+# The maximum number of per-agent series in one metric. Without a cap, a large outage would create a
+# series for every agent.
 MAX_SERIES: Final = 1000
 _STATES: Final = ("expected", "unreachable", "disconnected", "deactivated", "unhealthy", "active")
 

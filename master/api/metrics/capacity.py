@@ -17,7 +17,7 @@ from mesos_py.resources.vector import MILLI
 
 
 def capacity_families(c: Cluster) -> list[Metric]:
-    """Collect the totals of scalar resources. Reservations count under the plain name."""
+    """Collect the totals of each scalar resource, combining reserved and unreserved amounts."""
     total, held = Counter(c.ledger.cluster_total()), Counter(c.ledger.held_in_total())
     offered, unavailable = Counter[str](), Counter[str]()
     for offer in c.offers.values():
@@ -44,7 +44,7 @@ def capacity_families(c: Cluster) -> list[Metric]:
 
 
 def demand_families(c: Cluster) -> list[Metric]:
-    """Collect the work that frameworks have reported and that has no allocation."""
+    """Collect metrics of the tasks that frameworks have declared but that lack resources."""
     tasks, amounts = Counter[str](), Counter[tuple[str, str]]()
     for framework in c.frameworks.values():
         for need, count in _waiting(c, framework):
@@ -58,7 +58,7 @@ def demand_families(c: Cluster) -> list[Metric]:
 
 
 def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[Need, int]]:
-    """Yield the needs or waiting work of a framework, each with its number of waiting tasks."""
+    """Yield each resource request of a framework, with its number of waiting tasks."""
     needs, pending = defaultdict[str, list[Need]](list), defaultdict[str, list[Need]](list)
     for request in framework.requests:
         need = need_of(request, request.role or next(iter(framework.roles), ""))
@@ -67,7 +67,8 @@ def _waiting(c: Cluster, framework: Framework) -> Iterator[tuple[Need, int]]:
     for role in needs.keys() | pending.keys():
         # Offers do not count as allocated, because the waiting task may not fit into them.
         counts = unmet(needs[role], allocated(c.ledger, framework.framework_id, role))
-        # A framework may describe the same work in both ways.
+        # A framework may report the same tasks both as total demand and as `waiting` requests. Use
+        # the larger count instead of the sum.
         if sum(counts) >= sum(need.count for need in pending[role]):
             yield from zip(needs[role], counts, strict=True)
         else:

@@ -204,7 +204,7 @@ CORE_COUNTERS: Final = tuple(
 
 
 def family(name: str, samples: Iterable[tuple[Sequence[str], float]]) -> Metric:
-    """Build a metric from pairs of label values and a value."""
+    """Build a Prometheus metric family from (label values, sample value) pairs."""
     text, labels = METRICS[name]
     kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     found = kind(PREFIX + name, text, labels=labels)

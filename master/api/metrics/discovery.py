@@ -9,8 +9,8 @@ from mesos_py.base.address import Address
 def agent_targets(c: Cluster) -> list[dict[str, object]]:
     """Return one target group per address, except for agents that are known to be down.
 
-    Prometheus merges the lists that it gets through different masters only if their labels are
-    equal, and it keeps the last list of a dead master. The labels therefore hold no state.
+    The labels must not contain changing state. Prometheus keeps the last list from a dead master,
+    and deduplicates targets from different masters only if their labels are equal.
     """
     # Include the agents that have yet to re-register, so that their series survive a failover.
     infos = [each.info for each in c.expected.values()]

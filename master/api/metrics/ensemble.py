@@ -1,4 +1,4 @@
-"""Watch the ZooKeeper servers and the other masters, for the log and the metrics.
+"""Monitor the ZooKeeper servers and the other masters, and report them in logs and metrics.
 
 Masters do the probing because they may be the only hosts that can reach ZooKeeper.
 """
@@ -79,7 +79,8 @@ class EnsembleMonitor:
             stack.callback(task.cancel)
 
     async def _poll_members(self, url: ZooKeeperUrl) -> float:
-        # Without ?identity=, the client certificate is the master's own, which the guard watches.
+        # Check the expiry only of a separate ZooKeeper certificate (?identity=). Otherwise the
+        # master uses its own certificate, which `Guard` already monitors.
         if url.identity_dir and url.identity and (tls := url.identity.tls()):
             self._client_expires_s = tls.expires_s
             self._warn_of_expiry(url.identity_dir, tls.expires_s, time.time())
@@ -92,12 +93,13 @@ class EnsembleMonitor:
             async with asyncio.timeout(_TIMEOUT_S):
                 self.record_candidates(await candidates())
         except (TimeoutError, MesosPyError):
-            # A stale list would contradict the masters that still reach ZooKeeper.
+            # Stop exporting the candidates. A stale list would contradict the metrics of masters
+            # that can still reach ZooKeeper.
             self._sees_election = False
         return SHORT_INTERVAL_S
 
     def record_members(self, members: Sequence[Member], now_s: float) -> None:
-        """Store the results of a probe. Log each change of state, and lasting risks once a day."""
+        """Store the ZooKeeper probe results. Log state changes, and repeat warnings daily."""
         for each in members:
             before = self._members.get(each.address, Member(each.address))
             self._members[each.address] = each
@@ -117,7 +119,11 @@ class EnsembleMonitor:
                 self._warn_of_expiry(each.address, each.expires_s, now_s)
 
     def record_candidates(self, candidates: Sequence[MasterAddress]) -> None:
-        """Store the masters in the election. A new address replaces the longest-absent master."""
+        """Record which masters are in the election, and which have left it.
+
+        A new address is assumed to replace the master that has been absent longest, which is then
+        forgotten.
+        """
         present = set(candidates)
         newcomers = present.difference(self._present, self._absent)
         left = sorted(self._present - present)
@@ -160,7 +166,7 @@ class EnsembleMonitor:
 
 
 async def _repeat(poll: Callable[[], Awaitable[float]]) -> None:
-    """Call `poll` forever, pausing for the seconds that it returns."""
+    """Call `poll` forever. Each call returns the number of seconds to sleep before the next."""
     while True:
         try:
             pause_s = await poll()

@@ -85,15 +85,17 @@ def families(c: Cluster, step_failures: int, now: Now) -> list[Metric]:
 
 
 def _counter_families(c: Cluster) -> list[Metric]:
-    """Export the core's counters, which are named NAME or NAME/LABEL_VALUE."""
-    # Prometheus sees a counter's first increase only if it has scraped the zero.
+    """Export `Cluster.counters`, whose keys have the form NAME or NAME/LABEL_VALUE."""
+    # Start the counters at 0. Prometheus detects a counter's first increase only if it has scraped
+    # an earlier value.
     samples: dict[str, dict[tuple[str, ...], float]] = {
         name: {} if catalog.METRICS[name][1] else {(): 0} for name in catalog.CORE_COUNTERS
     }
     samples["task_states_total"] = {(each.name,): 0 for each in pb.TaskState.DESCRIPTOR.values}
     for key, value in c.counters.items():
         name, *label = key.split("/", 1)
-        # A test checks that the catalog has every counter.
+        # Skip counters that are missing from the metrics catalog. A test ensures that there are
+        # none.
         if (known := samples.get(f"{name}_total")) is not None:
             known[tuple(label)] = value
     return [family(name, sorted(values.items())) for name, values in samples.items()]
@@ -147,7 +149,7 @@ class MasterMetrics:
         return [pb.Metric(name=f"master/{name}", value=found[name]) for name in sorted(found)]
 
     def families(self, caller: Caller = UNRESTRICTED) -> list[Metric]:
-        """Collect the Prometheus metrics that `caller` may read, including the current term's."""
+        """Collect the Prometheus metrics that `caller` may read, including leader-only metrics."""
         counters = {f"{name}_total": value for name, value in self._counters().items()}
         found = [*unlabelled(self._gauges() | counters), *self._host.families()]
         shell = self._election.shell

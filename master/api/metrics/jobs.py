@@ -24,7 +24,10 @@ _Sample: TypeAlias = tuple[str, tuple[str, ...], float]
 
 
 class JobMetrics:
-    """The scheduler's last answer, kept so that the jobs' alerts outlast its restart."""
+    """Job metrics from the job scheduler's last listing.
+
+    The listing is cached, so that alerts on jobs keep firing while the job scheduler restarts.
+    """
 
     def __init__(self) -> None:
         self._host: JobHost | None = None
@@ -32,7 +35,7 @@ class JobMetrics:
         self._has_answered = False
 
     async def refresh(self, host: JobHost | None) -> None:
-        """Ask the current term's scheduler for its jobs, without starting it."""
+        """Fetch the list of jobs if the job scheduler is running. Never start the scheduler."""
         if host is not self._host:
             self._host, self._listing, self._has_answered = host, None, False
         listing = await _list_jobs(host) if host is not None and host.is_up else None
@@ -81,7 +84,7 @@ def _is_visible(caller: Caller, job: _Json) -> bool:
 
 def _job_samples(job: _Json) -> Iterator[_Sample]:
     labels = (job["name"], job["role"])
-    # Stopping a job ends its alerts.
+    # Report a stopped job as inactive, so that its alerts resolve.
     is_active = job["state"] not in ("stopping", "stopped", "deleting")
     yield "job_waiting_instances", labels, job["waiting"]
     yield "job_failures_total", (*labels, job["type"]), job["failures"]

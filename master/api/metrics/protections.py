@@ -32,7 +32,7 @@ def protection_families(guard: Guard) -> list[Metric]:
 
 @functools.lru_cache(maxsize=1)
 def count_default_role_tenants(authorizer: Authorizer) -> int:
-    """Count the tenants that may use the role `*`, among those that the ACLs name."""
+    """Count the tenants named in the ACLs that may use the default role `*`."""
     named = {
         name
         for action in (Action.REGISTER_FRAMEWORKS, Action.RUN_TASKS)

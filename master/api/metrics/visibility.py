@@ -19,8 +19,8 @@ def metrics_disclosure(c: Cluster, caller: Caller) -> Disclosure:
 
 def metrics_reader(caller: Caller) -> Caller:
     """Return the caller whose view permissions apply to metrics."""
-    # `security issue --metrics` grants only this permission, so treat its holder as a monitoring
-    # system that may read all metrics.
+    # Treat a caller with unrestricted VIEW_CONTAINERS as a monitoring system that may read all
+    # metrics. That is the only permission that `security issue --metrics` grants.
     return UNRESTRICTED if caller.may_all(Action.VIEW_CONTAINERS) else caller
 
 

@@ -57,7 +57,8 @@ class AgentChannels:
     ) -> history_pb2.AgentPage:
         """Read a page of an agent's task history. Raises MesosPyError."""
         address = address_of(agent)
-        # Not cached, or a failover would leave a connection open to every agent.
+        # Use a temporary channel. A new leader reads every agent's history, so cached channels
+        # would leave a connection open to every agent.
         async with rpc.open_channel(address, self._identity) as channel:
             stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
             try:

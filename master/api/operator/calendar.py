@@ -76,7 +76,7 @@ class CalendarCalls:
 
 
 def visible(c: Cluster, view: Visibility, now: Now) -> list[Reservation]:
-    """Return the reservations of the roles that the caller may view, unless they have ended."""
+    """Return the current and future advance reservations of the roles the caller may view."""
     return [each for each in c.calendar if each.end_s > now.wall_s and view.role(each.role)]
 
 

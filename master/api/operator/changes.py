@@ -24,9 +24,10 @@ _ON_VOLUMES: Final = frozenset(
 
 
 class Changes:
-    """The calls that the core applies in one step, without waiting for the registry.
+    """The operator calls that take effect immediately, without waiting for a registry write.
 
-    Their permissions depend on the cluster's state, so each handler or the core checks them.
+    The required permissions depend on cluster state, such as a task's owner. They are therefore
+    checked while handling the call, instead of in `call_table`.
     """
 
     def __init__(self, shell: Shell) -> None:
@@ -108,7 +109,8 @@ class Changes:
         try:
             self._shell.core.operate(agent_id, operation, self._shell.now(), caller)
         except (InvalidValue, Forbidden, Conflict):
-            # The error would tell whether a volume of a hidden role exists, and who created it.
+            # The error could reveal that a volume exists and who created it. If the caller may not
+            # view the volume's role, raise a permission error instead.
             if operation.type in _ON_VOLUMES:
                 for resource in resources_of(operation):
                     for role in roles_of(resource):

@@ -123,7 +123,7 @@ def absent_agent_message(
 
 
 def _running_tasks(c: Cluster, agent: Agent) -> int:
-    """Count an agent's tasks, with those of removed frameworks that have yet to exit."""
+    """Count an agent's active tasks, including still-exiting tasks of removed frameworks."""
     lingering = sum(each.kind == "task" for each in c.lingering_on(agent.agent_id))
     return lingering + sum(_is_active_task(c, *key) for key in agent.tasks)
 
@@ -204,7 +204,7 @@ def executor_message(executor: Executor) -> op.Response.GetExecutors.Executor:
 
 
 def role_messages(c: Cluster, shares: Mapping[str, float]) -> list[pb.Role]:
-    """Describe each role with a framework, policy, usage or reservation, and its parents."""
+    """Describe each role that has a framework, policy, usage or reservation, and its ancestors."""
     policies = plans.effective_policies(c)
     members: dict[str, list[str]] = {role: [] for role in policies}
     for framework in c.frameworks.values():

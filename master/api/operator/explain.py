@@ -77,7 +77,8 @@ def hide_others(response: op.Response.Explain, c: Cluster, view: Visibility) -> 
 
     def mask(text: str, roles: Iterable[str]) -> str:
         text = Disclosure(c, view.caller, roles).text(text)
-        # A custom allocator may name a framework in any form.
+        # Also mask bare framework IDs, because a custom allocator's messages may not use the format
+        # that `Disclosure` recognizes.
         for framework_id in filter(text.__contains__, hidden):
             text = text.replace(framework_id, HIDDEN)
         return text

@@ -1,4 +1,4 @@
-"""The filters of GET_AGENTS and GET_TASKS, which apply before the costly conversion."""
+"""The filters of GET_AGENTS and GET_TASKS, applied before the slow conversion to protobuf."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class AgentFilter:
         return list(c.agents.values())
 
     def admits(self, agent: Agent) -> bool:
-        """Return whether to list a candidate, and count the candidate towards the sample."""
+        """Return whether an agent passes the filter, counting it against the `sample` limit."""
         if self._search and not self._matches(agent.agent_id, agent.host.hostname):
             return False
         if not self._sample:
@@ -80,7 +80,8 @@ class TaskFilter:
     def limit(self, completed: Iterable[Task]) -> list[Task]:
         """Keep at most `max_completed` terminal tasks.
 
-        Non-terminal tasks, which overflowed from the unreachable list, are always kept.
+        `completed` can also hold unreachable tasks that no longer fit in the unreachable list.
+        Those tasks are not terminal, and are always kept.
         """
         if (most := self._max_completed) is None:
             return list(completed)

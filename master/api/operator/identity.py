@@ -1,4 +1,4 @@
-"""The operator call that accepts a suspect registry."""
+"""The operator call that accepts a registry that seems empty, outdated or another cluster's."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.v1 import operator_pb2 as op
 
 
 def _require_administrator(caller: Caller) -> None:
-    """Raise Forbidden unless the caller is an administrator, as everyone is without ACLs."""
+    """Raise Forbidden unless the caller is an administrator. Without ACLs, every caller is."""
     principal = caller.principal
     is_named = principal is not None and caller.policy.authorizer.is_administrator(principal)
     if not (is_named or all(map(caller.may_all, ADMINISTRATIVE))):
@@ -19,7 +19,7 @@ def _require_administrator(caller: Caller) -> None:
 
 
 class IdentityCalls:
-    """The calls about the cluster's identity."""
+    """The handler of the ACCEPT_REGISTRY operator call."""
 
     def __init__(self, shell: Shell, changes: DurableChanges) -> None:
         self._shell = shell

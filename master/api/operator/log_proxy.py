@@ -29,7 +29,7 @@ from mesos_py.v1.transfer_pb2 import InputRequest, InputResponse
 
 
 class Sandbox(NamedTuple):
-    """A launch of a task, with its user, and the present ID of the agent that ran it."""
+    """The location of a sandbox: one launch of a task, and the current ID of its agent."""
 
     task: pb.Task
     agent_id: str
@@ -73,8 +73,8 @@ class LogRelay:
             task_id=task.task_id.value,
             launched_time=task.launched_time,
         )
-        # An older agent ignores `details_of`. The infinite `since` makes such an agent return no
-        # records.
+        # An agent on an older mesos-py release ignores `details_of`. The infinite `since` keeps
+        # such an agent from returning its task history instead.
         query = history_pb2.AgentQuery(details_of=launch, since=math.inf)
         channel = self._channels.channel_for(agent)
         stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
@@ -113,7 +113,8 @@ class LogRelay:
         users = readable_users(c, caller, request.framework_id, [request.task_id], action)
         request.only_users[:] = users
         framework = c.frameworks.get(request.framework_id)
-        # Input from the framework's own principal is not audited, because the launch already was.
+        # Audit input only from other principals. The framework's own principal was already audited
+        # when it launched the task.
         if framework is None or framework.info.principal != (caller.principal or ""):
             caller.record(action, framework=request.framework_id, task=request.task_id)
         with _calling(c, request.agent_id) as agent:
@@ -123,7 +124,7 @@ class LogRelay:
 
 @contextlib.contextmanager
 def _calling(c: Cluster, agent_id: str) -> Iterator[Agent]:
-    """Find an agent for a call that its client repeats while the error is Unavailable."""
+    """Look up the agent for a relayed call. Temporary errors raise Unavailable for a retry."""
     agent = c.agents.get(check_id("agent_id", agent_id))
     if agent is None:
         # Without a registry, a new master does not know which agents to expect.
@@ -187,7 +188,8 @@ def _agent_errors(agent: Agent) -> Iterator[None]:
     except grpc.aio.AioRpcError as error:
         name = f"agent {agent.info.hostname} at {address_of(agent)}"
         if error.code() is grpc.StatusCode.UNAUTHENTICATED:
-            # The master's login failed, not the caller's. A renewed certificate may be accepted.
+            # The agent rejected the master's credentials, not the caller's. Report a retryable
+            # error, because a certificate renewal may fix the problem.
             raise Unavailable(f"{name} rejected the master: {error.details()}") from error
         raise rpc.from_rpc_error(error, name) from error
 

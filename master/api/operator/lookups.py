@@ -48,7 +48,7 @@ def find_task(c: Cluster, framework_id: str, task_id: str, caller: Caller = UNRE
 
 @contextlib.contextmanager
 def named_task(c: Cluster, framework_id: str, task_id: str, caller: Caller) -> Iterator[Task]:
-    """Find a task. If the caller may not view it, errors say that it does not exist."""
+    """Look up a task. If the caller may not view the task, report errors as "not found"."""
     if not task_id:
         raise InvalidValue("task_id", task_id, "must not be empty")
     view = Visibility(caller)

@@ -61,7 +61,7 @@ class MasterCalls:
         return op.Response(type=op.Response.DONE)
 
     def end(self) -> None:
-        """Restore the log level at the end of the term."""
+        """Restore the original log level when this master stops leading."""
         self._verbosity.end()
 
 

@@ -1,4 +1,4 @@
-"""Add the means of `--usage-half-life` to the listings of roles and to usage reports."""
+"""Add past usage, the moving average set by `--usage-half-life`, to role and usage reports."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def by_role(c: Cluster, roles: Iterable[str], view: Visibility) -> dict[str, pb.
 
 
 def add_to_report(c: Cluster, report: history_pb2.Usage, by: str, view: Visibility) -> None:
-    """Give each row of a report, which is grouped `by` role or user, its visible past usage."""
+    """Add the past usage that the caller may view to each role or user row of a report."""
     if c.past_usage is None:
         return
     report.usage_half_life_seconds = c.past_usage.half_life_s

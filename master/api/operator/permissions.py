@@ -28,7 +28,7 @@ def filtered(caller: Caller, call: op.Call) -> None:
 
 
 def checked_by_handler(caller: Caller, call: op.Call) -> None:
-    """Leave the check to the handler, which finds its object in the cluster's state."""
+    """Allow every caller here. The handler authorizes the call after looking up its target."""
 
 
 def always(action: Action, target: str | None = None) -> Rule:
@@ -50,7 +50,7 @@ def per_role(action: Action, roles: Callable[[op.Call], list[str]]) -> Rule:
 
 
 def for_all_roles(*actions: Action) -> Rule:
-    """Require permissions without any exception, because a plan covers every role."""
+    """Require the permissions for all roles, because a resource plan affects every role."""
 
     def check(caller: Caller, _: op.Call) -> None:
         for action in actions:
@@ -90,7 +90,7 @@ def arguments(call: op.Call) -> object:
 
 
 def plan_digest(call: op.Call) -> object:
-    """Describe APPLY_PLAN without the text, which is in the plan's history."""
+    """Describe APPLY_PLAN for the audit log by a digest. The plan history has the full text."""
     digest = hashlib.sha256(call.apply_plan.text.encode()).hexdigest()
     return {"message": call.apply_plan.message, "sha256": digest}
 

@@ -39,7 +39,7 @@ log = logs.get("master.operator")
 
 MAX_MESSAGE_CHARS: Final = 1000
 MAX_LISTED_HOSTS: Final = 100
-# By leaf path, the framework IDs and roles that are charged to it.
+# By the path of a leaf consumer, the (framework ID, role) pairs whose usage counts towards it.
 _Members: TypeAlias = dict[str, list[tuple[str, str]]]
 
 

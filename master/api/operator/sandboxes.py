@@ -76,7 +76,8 @@ class SandboxCalls:
             if (stored := await self._stored_sandbox(request, caller)) is None:
                 raise
             if request.follow and not request.launched_time and self._cluster.expected:
-                # The client may be following a later launch, on an agent that is not back yet.
+                # The task was found only in the history. A newer launch with the same ID may be
+                # running on an agent that has not re-registered yet.
                 raise Unavailable(
                     "agents are still re-registering; retry, or do not follow"
                 ) from None
@@ -84,7 +85,8 @@ class SandboxCalls:
         else:
             agent = self._cluster.agents.get(sandbox.agent_id)
             if agent is None or agent.unreachable is not None:
-                # The agent's work directory may have returned under a new agent ID.
+                # The agent may have re-registered under a new ID with the same work directory. The
+                # task history has that new ID.
                 request.launched_time = sandbox.task.launched_time
                 sandbox = await self._stored_sandbox(request, caller) or sandbox
         user, reads_all = sandbox.task.user, caller.may_all(Action.ACCESS_SANDBOXES)

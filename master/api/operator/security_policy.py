@@ -23,7 +23,7 @@ log = logs.get("master.security")
 
 
 class SecurityPolicyCalls:
-    """The security policy of one leader term. Until `start`, the master has none."""
+    """The handlers that read and change the security policy. No policy applies before `start`."""
 
     def __init__(self, shell: Shell, changes: DurableChanges) -> None:
         self._shell = shell
@@ -35,13 +35,14 @@ class SecurityPolicyCalls:
         self._idle = asyncio.Event()
         self._idle.set()
         self._ended = False
-        # By part: the digest of this master's file when it was elected.
+        # The digest of each policy file (ACLs, tokens, CRL) at the time this master was elected.
         self._standby_files: dict[str, str] = {}
 
     def start(self, keeper: PolicyKeeper, *, reset: bool = False, elected: bool = False) -> None:
-        """Enforce the stored revision, or with `reset`, replace it by the master's files.
+        """Enforce the stored policy or, with `reset`, replace it with this master's policy files.
 
-        An `elected` master does not apply the edits made before its term, which could be very old.
+        If `elected` is set, file edits made before the election are ignored, because they could be
+        very old.
         """
         if not keeper.enabled:
             return
@@ -53,7 +54,8 @@ class SecurityPolicyCalls:
             log.warning("--reset-policy: this master's files replace the cluster's security policy")
             revision = self._revise(keeper.guard.files.text, "")
         elif cached.version > stored.version:
-            # The registry was lost or restored from a backup, which must not undo revocations.
+            # The registry is behind the local cache, so it was lost or restored from a backup. Use
+            # the cached policy, so that revoked credentials stay revoked.
             log.warning("restoring the security policy from the cache", version=cached.version)
             revision = cached
         else:
@@ -62,7 +64,8 @@ class SecurityPolicyCalls:
         if revision is stored and not keeper.is_foreign:
             security_policy.distribute(self._cluster, stored, self._shell.now())
         else:
-            # Agents keep their current revision until the new revision is durable.
+            # Pause policy distribution. Agents keep their current policy until the new one is
+            # durable.
             self._cluster.security.paused = True
             if revision is not stored:
                 self._store(revision, lambda: None)
@@ -70,7 +73,7 @@ class SecurityPolicyCalls:
         self._on_change()
 
     def end(self) -> None:
-        """Stop applying file edits, because the term has ended. Idempotent."""
+        """Stop applying edits of the policy files when this master stops leading. Idempotent."""
         if not self._ended:
             self._ended = True
             self._keeper.on_change = lambda: None
@@ -118,7 +121,7 @@ class SecurityPolicyCalls:
         return summary
 
     def _revise(self, text: PolicyText, author: str) -> sec.Revision:
-        """Build the next revision. Raises TooLarge."""
+        """Build the next revision of the security policy. Raises TooLarge."""
         revision = contents.pack(text)
         latest = max(security_policy.stored(self._cluster).version, self._keeper.revision.version)
         revision.version, revision.author = latest + 1, author
@@ -136,8 +139,8 @@ class SecurityPolicyCalls:
 
     def _store(self, revision: sec.Revision, done: Callable[[], None]) -> None:
         def enforce() -> None:
-            # Reload the files first. If they already have this revision's content, that must not
-            # count as a later edit.
+            # Reload the policy files before installing the revision. If the files already have the
+            # new content, a later reload would mistake that content for a new edit.
             self._keeper.guard.reload()
             self._keeper.install(revision)
             self._idle.set()
@@ -145,7 +148,8 @@ class SecurityPolicyCalls:
             self._on_change()
 
         def on_durable() -> None:
-            # Enforcing closes streams, which must not happen in the middle of a core step.
+            # Defer enforcement to the next event loop iteration. It closes streams, which is unsafe
+            # while the master is in the middle of a state change.
             asyncio.get_running_loop().call_soon(enforce)
 
         self._idle.clear()
@@ -153,7 +157,7 @@ class SecurityPolicyCalls:
         self._shell.rearm()
 
     def _on_change(self) -> bool:
-        """Apply the master's edited files. Return whether a revision is being stored."""
+        """Apply edits of the local policy files. Return whether a registry write is pending."""
         keeper = self._keeper
         self._cluster.security.files_digest = keeper.guard.files.text.digest
         if self._idle.is_set() and not self._ended:
@@ -165,13 +169,17 @@ class SecurityPolicyCalls:
         return not self._idle.is_set()
 
     def _edited_policy(self) -> PolicyText | None:
-        """Return the policy with the edits of the files, if any. Raises MesosPyError."""
+        """Return the policy with local file edits applied, or None if there are no edits.
+
+        Raises MesosPyError.
+        """
         keeper, files = self._keeper, self._keeper.guard.files.text
         if keeper.is_foreign:
             log.warning("the files replace the security policy of another certificate authority")
             return files
         digests = files.digests
-        # Revocation lists are numbered, so an outdated one is recognized by its content.
+        # Ignore files that have not changed since the election, because they may be outdated. The
+        # CRL is exempt, because its sequence number shows whether it is outdated.
         edited = [
             part
             for part in keeper.edited()

@@ -94,7 +94,9 @@ class OperatorService:
     ) -> op.Response:
         """Execute a call from any transport and return its response.
 
-        `precondition` can reject a change, and runs in the same step of the event loop.
+        `precondition` may raise to reject a change. It runs in the same event loop step as the
+        handler, so the state cannot change in between.
+
         Raises MesosPyError, without changing state, if the call is rejected.
         """
         try:

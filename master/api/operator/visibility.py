@@ -19,7 +19,8 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
-# Every permission that a shared or cached response depends on.
+# The permissions that affect a response's content. Callers may share a cached response only if they
+# are equal in all of these.
 _ACTIONS: Final = (
     Action.VIEW_FRAMEWORKS,
     Action.VIEW_TASKS,
@@ -61,7 +62,7 @@ class Visibility:
         return self.everything or self.caller.may(Action.VIEW_ROLES, name)
 
     def roles(self, c: Cluster, roles: Iterable[pb.Role]) -> list[pb.Role]:
-        """Return the visible roles, and remove their invisible frameworks in place."""
+        """Return the roles that the caller may view, removing hidden frameworks from each."""
         found = [each for each in roles if self.role(each.name)]
         for role in () if self.everything else found:
             members = [each for each in role.frameworks if self.framework_id(c, each.value)]
@@ -100,7 +101,7 @@ class Visibility:
             self._filter(agent.offered_resources)
 
     def _held_by_others(self, resources: Iterable[pb.Resource]) -> Iterable[pb.Resource]:
-        """Sum the unreserved scalars of invisible roles, without naming the roles."""
+        """Sum the unreserved resources held by roles that the caller may not view, anonymously."""
         found = [
             each
             for each in resources

@@ -17,7 +17,7 @@ from master.core.state.encoded_events import Field
 ENTRY_HEADS: Final = Field(1)
 MAX_BATCH_ITEMS: Final = 5_000
 MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
-# Events up to this total size may bypass their link's empty queue.
+# If a stream's send queue is empty, events up to this total size may be sent without queueing.
 MAX_JOINED_BYTES: Final = 64 * 1024
 
 

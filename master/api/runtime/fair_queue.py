@@ -40,12 +40,12 @@ class FairQueue:
         self._short: deque[tuple[Callable[[], object], float]] = deque()
         # Other steps: (step, enqueue time, optional future for the result).
         self._waiting: deque[_Waiting] = deque()
-        # For each source whose input waits outside this queue, the arrival time of its oldest
-        # input.
+        # Some sources, such as front ends, queue their input elsewhere. This maps each such source
+        # to the arrival time of its oldest unhandled input.
         self.waiting_since: dict[object, float] = {}
 
     def run(self, step: Callable[[], object]) -> None:
-        """Run a step now if the budget allows, or queue it."""
+        """Run a callback now if this loop iteration has time left, or else queue the callback."""
         if self.can_run_now():
             step()
         else:

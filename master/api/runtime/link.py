@@ -1,4 +1,4 @@
-"""The record of one peer stream, which transports with their own encoding extend."""
+"""The state of one scheduler or agent stream. Transports with their own encoding subclass it."""
 
 from __future__ import annotations
 

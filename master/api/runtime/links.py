@@ -18,21 +18,21 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.links")
 
-# The high bits of a link's number select its outlet, so routing an event needs no lookup by link.
-# They are 0 for the links in this process.
+# The high bits of a link (stream) number identify the front end's `Outlet`, so routing an event
+# needs no per-link lookup. These bits are 0 for streams that this process serves.
 _OUTLET_SHIFT: Final = 40
 _FIRST_REMOTE: Final = 1 << _OUTLET_SHIFT
 
 
 class Remote(Protocol):
-    """The owner of links whose streams and queues are in a front-end process."""
+    """The interface to the scheduler and agent streams that one front-end process serves."""
 
     def flush(self) -> None:
-        """Send and clear the outlet's events, as soon as the leader lease is valid."""
+        """Send the events in the front end's `Outlet`, as soon as the leader lease is valid."""
         ...
 
     def close(self, link: int, reason: str) -> None:
-        """Close a link after the events that it has been given."""
+        """Close a stream after sending its queued events."""
         ...
 
     def end(self, error: MesosPyError, drain: bool) -> None:
@@ -41,7 +41,10 @@ class Remote(Protocol):
 
 
 class Outlet:
-    """The unsent events for a front end: `events[i]` is for `links[i]`, and None closes it."""
+    """The buffer of unsent events for one front-end process.
+
+    `events[i]` goes to the stream `links[i]`. An event of None closes that stream.
+    """
 
     def __init__(self, remote: Remote, base: int) -> None:
         self.remote = remote
@@ -158,25 +161,25 @@ class Links:
     # --- Links in front ends ---------------------------------------------------------------------
 
     def add_outlet(self, remote: Remote) -> Outlet:
-        """Create the outlet for the links of one front end."""
+        """Create the buffer of outgoing events for one front-end process."""
         outlet = Outlet(remote, (len(self._outlets) + 1) << _OUTLET_SHIFT)
         self._outlets.append(outlet)
         return outlet
 
     def open_remote(self, outlet: Outlet) -> int:
-        """Return the number of a new link whose events go to `outlet`."""
+        """Allocate a link number for a new front-end stream whose events go to `outlet`."""
         self._remote_count += 1
         self._empty.clear()
         return outlet.base + next(self._numbers)
 
     def forget_remote(self) -> None:
-        """Count the end of a link from `open_remote`."""
+        """Record that a stream opened with `open_remote` has closed."""
         self._remote_count -= 1
         if not len(self):
             self._empty.set()
 
     def put_remote(self, link: int, event: bytes | None) -> None:
-        """Append to the outlet of a link from `open_remote`."""
+        """Queue an event for a stream in a front-end process. None closes the stream."""
         outlet = self._outlets[(link >> _OUTLET_SHIFT) - 1]
         if not outlet.links:
             if self._held is None:

@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Final
 
 INTERVAL_S: Final = 0.5
-# Net allocations that trigger a collection between intervals. Python's default is less than one
-# batch, whose short-lived objects would be visited repeatedly.
+# The number of net allocations that triggers an early garbage collection. Python's default is lower
+# than what one batch of messages allocates, so a batch's short-lived objects would be scanned
+# repeatedly.
 YOUNG_OBJECTS: Final = 20_000
 # A full collection pauses the master for as long as it takes to visit every object. It runs only if
 # peak memory has grown by this factor since the last one, and at most once in this many intervals.

@@ -47,7 +47,8 @@ class RoleUsages:
                 if plain.ranges or plain.sets:
                     held.setdefault(holder.role, Counter()).update(_item_counts(plain))
             if agent.total.has_reserved and agent.unreachable is None:
-                # With paused tasks, more CPUs can be allocated than the agent has.
+                # Subtract with `without`, which stops at zero. Paused tasks lend their CPUs, so
+                # more CPUs can be allocated than the agent has.
                 unused = without(agent.total, c.ledger.allocated(agent.agent_id))
                 self._reserve(agent.total, unused)
 

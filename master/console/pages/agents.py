@@ -51,7 +51,7 @@ def state_of(agent: Agent) -> str:
 
 
 def problems_of(agent: Agent) -> dict[str, str]:
-    """Return the failing health checks. Those of a disconnected agent are out of date."""
+    """Return an agent's failing health checks, or none if a disconnect has made them stale."""
     return agent.problems if agent.connected else {}
 
 
@@ -197,7 +197,7 @@ async def agent(query: Query) -> Json:
 
 
 def _devices(query: Query, agent: Agent) -> list[Json]:
-    """Describe the agent's devices, with those of their tasks that the caller may view."""
+    """Describe the agent's devices, each with the tasks using it that the caller may view."""
     users: dict[str, list[Json]] = {}
     for framework_id, task_id in sorted(agent.tasks):
         framework = query.cluster.frameworks[framework_id]

@@ -11,7 +11,7 @@ from master.console.wording import sentence
 from mesos_py.errors import NotFound
 from mesos_py.v1 import operator_pb2 as op
 
-# Up to this many agents and frameworks, a list waits for the explanations of all its rows.
+# With up to this many agents and frameworks, a list page waits until EXPLAIN has run for every row.
 SMALL_CLUSTER: Final = 100
 
 

@@ -1,4 +1,4 @@
-"""The job list, one job and its actions. The job scheduler authorizes and audits each request."""
+"""The console's job pages and job actions. The job scheduler authorizes and audits each request."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from master.console.paging import PAGE_SIZE, Json, Query, searchable
 from mesos_py.config.textfiles import decode_text, parse_json
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
-# Bounds the reply that the master decodes at each poll.
+# The maximum number of instances to fetch, which bounds the decoding work for each page refresh.
 MAX_INSTANCES: Final = 1000
 _ACTIONS: Final = ("scale", "restart", "promote", "rollback", "start", "stop", "delete")
 _JOB_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
@@ -75,14 +75,15 @@ async def definition(query: Query) -> Json:
 
 
 async def change(query: Query, body: bytes) -> Json:
-    """Apply `action` if the job still has the `if_version` and task `prefix` of the page."""
+    """Apply an action, such as scale or stop, if the job is unchanged since the page loaded."""
     path, prefix = _path(query), query.required("prefix")
     action = query.choice("action", _ACTIONS) or query.required("action")
     given = parse_json("body", decode_text("body", body, source=""), source="")
     if not isinstance(given, dict) or given.get("if_version") is None:
         raise InvalidValue("if_version", "", "is missing")
     try:
-        # The versions of a job that was deleted and applied again restart at 1.
+        # A recreated job's versions restart at 1, so `if_version` cannot detect that the job was
+        # replaced. Compare the task ID prefix too.
         if (await _request(query, "GET", path, {"limit": "1"}))["task_prefix"] != prefix:
             raise Conflict("the job was deleted and created again since the page showed it")
         if action == "delete":
@@ -93,7 +94,7 @@ async def change(query: Query, body: bytes) -> Json:
 
 
 def _path(query: Query) -> str:
-    # A colon would select another route.
+    # Validate the name, because a suffix such as ":stop" would select a different route.
     if not re.fullmatch(r"[A-Za-z0-9._/-]+", name := query.required("name")):
         raise InvalidValue("name", name, "is not a job name")
     return f"/jobs/{name}"
@@ -109,7 +110,7 @@ async def _request(
 
 
 async def _read(query: Query, path: str, **parameters: str) -> Json:
-    """Share one recent reply among all browser tabs with the same view permissions."""
+    """Read from the jobs API, sharing cached replies among callers with equal permissions."""
 
     async def fetch(pacer: Pacer) -> Json:
         return await pacer.wait(_request(query, "GET", path, parameters))

@@ -37,7 +37,7 @@ _ORDERS: Final[dict[str, Callable[[_Reserved], Any]]] = {
 
 
 async def reservations(query: Query) -> Json:
-    """List the static and dynamic reservations. Their disk includes their volumes."""
+    """List the static and dynamic reservations. Disk amounts include persistent volumes."""
 
     def of_agent(agent: Agent) -> Iterator[_Reserved]:
         keys: dict[Stack, list[str]] = {}

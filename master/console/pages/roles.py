@@ -32,8 +32,8 @@ async def roles(query: Query) -> Json:
     c, caller = query.cluster, query.view.caller
 
     async def collect(pacer: Pacer) -> tuple[_Policies, _Policies, Counter[str], dict[str, str]]:
-        # Cache the stored and the effective policies together, so that a revision is never newer
-        # than the values shown.
+        # Cache the stored and effective policies together. The page's revision token comes from the
+        # stored policy, and must never be newer than the effective values that the user sees.
         stored = dict(c.policies)
         policies, now = dict(plans.effective_policies(c)), query.operator.now()
         members: Counter[str] = Counter()

@@ -66,7 +66,10 @@ async def files(query: Query) -> Json:
 
 
 async def _read(query: Query, offset: int, length: int) -> tuple[int, bytes]:
-    """Return contiguous bytes and their offset, which is later if the log was rotated."""
+    """Read part of a file, and return the actual start offset with the data.
+
+    The start is after `offset` if log rotation has removed the requested bytes.
+    """
     request = read_request(query, query.required("path"))
     request.offset, request.length = offset, length
     async with agent_timeout():

@@ -28,7 +28,7 @@ async def details(query: Query) -> Json:
 def _command(task: pb.Task, command: TaskDetails.Command) -> Json:
     program, *arguments = command.words or [""]
     if program and task.container.type != pb.ContainerInfo.DOCKER:
-        # Except for Docker, the arguments start with argv[0].
+        # Drop argv[0], since `program` is shown in its place. Docker arguments have no argv[0].
         del arguments[:1]
     words = [program, *arguments] if program else arguments
     return {

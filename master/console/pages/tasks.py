@@ -59,7 +59,8 @@ def _row(c: Cluster, task: Task) -> Json:
         notes += map(wording.sentence, explain.task_connection_findings(c, framework, task))
     if task.statuses and task.state not in (TASK_RUNNING, TASK_FINISHED):
         latest = task.statuses[-1]
-        # The state can be ahead of the statuses, which wait for acknowledgements.
+        # The latest status can lag behind `task.state`, because each status update waits until the
+        # previous one is acknowledged. Ignore an outdated status.
         if latest.state == task.state:
             notes.append(wording.outcome(latest))
     return {

@@ -1,9 +1,9 @@
-"""Keep a copy of an agent's work directory from taking over that agent.
+"""Keep a copy of an agent's work directory from taking over that agent's ID.
 
-An agent's origin identifies its work directory during one boot. The directory is locked, so a
-registration from the same origin is a restart. Any other may be a reboot, a move or a clone, and
-has to wait until the previous holder of the ID is known to be gone. An agent that recognizes its
-machine after a reboot does not report that it has `moved`.
+An agent's *origin* identifies its work directory during one boot. The directory is locked, so a
+registration from the same origin must be a restart. A different origin may mean a reboot, a move or
+a clone. Such a registration waits until the previous holder of the ID is known to be gone. An agent
+that recognizes its machine after a reboot does not set `moved`.
 """
 
 from __future__ import annotations
@@ -17,12 +17,16 @@ from mesos_py.errors import AlreadyExists, Unavailable
 from mesos_py.v1 import agent_pb2
 
 MAX_RIVALS: Final = 100
-# With two pings outstanding, the first has gone unanswered for a whole interval.
+# An agent counts as silent with two unanswered pings, because the first is then a whole ping
+# interval old.
 _SILENT_PINGS: Final = 2
 
 
 def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
-    """Raise AlreadyExists for a proven clone, or Unavailable while that is undecided."""
+    """Check that a registering agent is not a clone of a running agent with the same ID.
+
+    Raises AlreadyExists for a proven clone, or Unavailable while the master cannot tell yet.
+    """
     info, agent_id = call.agent_info, call.agent_info.id.value
     agent = c.agents.get(agent_id)
     known = agent or c.expected.get(agent_id)
@@ -31,7 +35,8 @@ def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
     if agent is not None:
         if agent.origin == call.origin or agent.unreachable is not None:
             return
-        # A host that reboots with a new address cannot reset its old connection.
+        # Treat a silent connection as dead. A host that reboots with a new IP address cannot send a
+        # TCP reset for its old connection.
         is_stale = not call.moved and agent.pings_unanswered >= _SILENT_PINGS
         if agent.link is not None and not is_stale:
             raise _challenge(c, agent, agent.link, call.instance)
@@ -44,13 +49,17 @@ def require_original(c: Cluster, call: agent_pb2.Call.Register) -> None:
 
 
 def _challenge(c: Cluster, agent: Agent, link: int, rival: str) -> AlreadyExists | Unavailable:
-    """Ping the connected agent. A reply proves that it and the process `rival` run at once."""
+    """Ping the connected agent, and return the error for the process `rival` that wants its ID.
+
+    A reply to the ping proves that both processes are running, so `rival` is a clone.
+    """
     where = agent.info.ip or agent.info.hostname
     if rival not in agent.rivals:
         if len(agent.rivals) >= MAX_RIVALS:
             del agent.rivals[next(iter(agent.rivals))]
         agent.rivals[rival] = agent.round_trips
-        # After a power loss, this also makes the rebooted host reset the stale connection.
+        # If the host has rebooted after a power loss, this ping also makes it reset the stale TCP
+        # connection.
         agent.ping_sequence += 1
         c.encoded.encoded_to_agent(link, encoded_events.ping(agent.ping_sequence))
     elif agent.round_trips > agent.rivals[rival]:

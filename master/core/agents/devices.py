@@ -1,4 +1,4 @@
-"""The devices that agents report, and the capacity that is withheld for them."""
+"""Track the devices, such as GPUs, that agents report, and stop offering unavailable ones."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ MAX_FINDINGS: Final = 5
 
 
 def record(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice]) -> bool:
-    """Store a report, and withhold free capacity. Return whether the capacity has changed."""
+    """Store an agent's device report, and remove unavailable devices from its free resources.
+
+    Returns whether the agent's capacity has changed.
+    """
     if not (reported or agent.devices):
         return False
     agent.devices = tuple(
@@ -32,7 +35,7 @@ def record(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice]) -> bool
 
 
 def on_update(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice], now: Now) -> None:
-    """Handle UPDATE_DEVICES, rescinding offers if the free capacity does not cover it."""
+    """Handle UPDATE_DEVICES, rescinding offers that count on a device that is now unavailable."""
     agent_id = agent.agent_id
     changed = record(c, agent, reported)
     for offer in [c.offers[each] for each in sorted(agent.offers)]:

@@ -175,16 +175,17 @@ def _sync_drain_state(c: Cluster, agent: Agent) -> None:
 
 
 def review_evacuation(c: Cluster, agent: Agent, now: Now) -> None:
-    """Have an evacuating agent kill its tasks once its services have left or are out of time."""
-    # A pending change may cancel the drain, and schedules another review when it is durable.
+    """Tell a draining agent to kill its tasks once services have moved or the deadline passes."""
+    # Wait for any pending registry write, which may cancel the drain. This check runs again once
+    # the write is durable.
     if not agent.evacuating or agent.agent_id in c.pending_agent_changes:
         return
     if left_s := evacuation.remaining_s(c, agent, now):
         evacuation.cap_grace_periods(c, agent)
-        # Frameworks that have subscribed since the last review need their inverse offers.
+        # Send inverse offers to any frameworks that have subscribed since the last check.
         c.inverse.agents.add(agent.agent_id)
         c.request_allocation(now)
-        # The lower bound keeps rounding errors from making the timer spin.
+        # Wait at least 1 ms, so that a rounding error in `left_s` cannot cause a busy loop.
         pause_s = max(0.001, min(left_s, evacuation.REVIEW_S))
         c.timers.set(("drained", agent.agent_id), now.monotonic_s + pause_s)
     else:

@@ -17,7 +17,8 @@ from mesos_py.base.clock import Now
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import types_pb2 as pb
 
-# How soon the master notices a declined inverse offer, a kill or a change of the wall clock.
+# The polling interval during a drain, for noticing declined inverse offers, kills and wall clock
+# changes.
 REVIEW_S: Final = 1.0
 
 

@@ -1,4 +1,4 @@
-"""The failing health checks that agents report. An agent that has any is not offered."""
+"""Track the failing health checks of agents. An unhealthy agent's resources are not offered."""
 
 from __future__ import annotations
 

@@ -1,13 +1,16 @@
 """Detect a registry that is empty, outdated or another cluster's.
 
-The registry counts its changes with *marks*, and agents and masters remember the latest mark that
-they saw. Suppose that a snapshot is taken at mark 105, and that the cluster continues to 120. A
-leader that starts from the snapshot does not continue with 106, because each term starts at the
-current time, say 900. An agent then reports 120, which lies in none of the registry's terms. The
-loss thus stays visible however many changes and failovers follow.
+The registry numbers its changes with a counter, the *mark*, and records the range of marks of each
+leader term. Agents and masters remember a *position*: the cluster ID and the latest mark that they
+saw.
 
-Such a leader is *suspect* until the operator restores a backup or accepts the registry. Both are
-a *rewind*, which excuses all earlier marks.
+Suppose that a snapshot is taken at mark 105, and that the cluster continues to 120. A leader that
+starts from the snapshot does not continue with 106, because each term starts at the current time,
+say 900. An agent then reports 120, which lies in none of the recorded ranges. The lost changes thus
+stay detectable however many changes and failovers follow.
+
+Such a leader is *suspect* until the operator restores a backup or accepts the registry. Either
+action is a *rewind*, after which earlier marks no longer raise suspicion.
 """
 
 from __future__ import annotations
@@ -26,29 +29,29 @@ from mesos_py.errors import Unavailable, shortened
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 
-# The changes within this time share one mark.
+# Registry changes within this interval increment the change counter (the mark) only once.
 MARK_S: Final = 1.0
 MAX_TERMS: Final = 100
-# The number of agents that are sent each new mark. Every recipient must sync its checkpoint, and
-# one agent is enough to detect a lost registry.
+# The number of agents that are sent each new value of the registry's change counter. A few are
+# enough: one agent can reveal a lost registry, and each recipient must sync the value to disk.
 WITNESSES_PER_MARK: Final = 32
 _MAX_FORMER_IDS: Final = 16
 _MAX_ID_LENGTH: Final = 64
 _MAX_STRAYS: Final = 1000
 _REVIEW_S: Final = 1.0
-# Timers that end tasks. They wait while the leader is suspect.
+# The timers that can kill tasks. They are postponed while the registry is suspected to be outdated.
 DESTRUCTIVE_TIMERS: Final = frozenset({"failover", "drained", "revoke"})
 
 
 def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
-    """Compare a durable registry with the position that this master remembers.
+    """Check the registry against the cluster ID and change counter that this master last saw.
 
     Call once, after `recover`.
     """
     state = c.identity
     record = state.record = c.registry.read(CLUSTER, reg.Cluster()) or reg.Cluster()
     if not record.id:
-        # The term's ID is random, so it can serve as the new cluster's ID.
+        # This leader's master ID is random, so it can serve as the new cluster's ID.
         state.is_new, record.id = True, c.info.id
         record.created.nanoseconds = int(now.wall_s * 1e9)
     restoration = c.registry.read(RESTORATION, reg.Restoration())
@@ -67,15 +70,18 @@ def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
 
 
 def continues(record: reg.Cluster, seen: reg.Position) -> bool:
-    """Return whether the registry includes the position `seen`, or was rewound after it."""
-    # After a rewind the cluster ID may differ, because `seen` may come from the registry that was
-    # replaced.
+    """Return whether the registry has all changes up to the position `seen`.
+
+    The result is also true if an operator restored or accepted the registry after `seen`.
+    """
+    # Ignore a position from before the last restore or accept. Even its cluster ID may differ,
+    # because it may come from the registry that was replaced.
     is_excused = seen.mark < record.rewind_mark
     return is_excused or (seen.cluster_id == record.id and _contains(record, seen.mark))
 
 
 def _contains(record: reg.Cluster, mark: int) -> bool:
-    """Return whether a mark is in the registry's past, or too old to tell."""
+    """Return whether change number `mark` is in a recorded leader term, or predates them all."""
     terms = record.terms
     return not terms or mark < terms[0].first or any(t.first <= mark <= t.last for t in terms)
 
@@ -95,23 +101,27 @@ def _on_write(c: Cluster, keys: Collection[str], now: Now) -> None:
 
 
 def advance(c: Cluster, _: str, now: Now) -> None:
-    """Store a new mark for the recent changes."""
+    """Increment and store the registry's change counter after recent writes."""
     c.identity.record.terms[-1].last += 1
     _store(c, now, WITNESSES_PER_MARK)
 
 
 def _store(c: Cluster, now: Now, witnesses: int | None = None) -> None:
-    """Write the cluster record, then send its position to `witnesses` agents (None means all)."""
+    """Store the cluster ID and change counter, then send them to agents to remember.
+
+    `witnesses` is the number of agents to notify, or None for all.
+    """
     state = c.identity
     position = reg.Position(cluster_id=state.record.id, mark=state.record.terms[-1].last)
     was_suspect = state.is_suspect
 
     def on_durable(_: Now) -> None:
-        # A suspect leader must not overwrite the remembered positions, which prove the loss.
+        # If the registry may be outdated, do not overwrite the positions that this master and the
+        # agents remember. Those positions are the evidence of lost changes.
         if not (was_suspect or state.is_suspect):
             state.position = position
             event = agent_pb2.Event(type=agent_pb2.Event.REGISTRY_POSITION, position=position)
-            # The queue of pings rotates, so the agents take turns.
+            # `c.pings` rotates, so different agents are chosen each time.
             for agent_id in islice(filter(state.witnesses.__contains__, c.pings), witnesses):
                 c.to_agent(c.agents[agent_id], event)
         state.on_change()
@@ -123,7 +133,7 @@ def _store(c: Cluster, now: Now, witnesses: int | None = None) -> None:
 
 
 def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
-    """Compare the registry with what a registering agent remembers."""
+    """Check the registry against the cluster ID and change counter that an agent last saw."""
     state, record, seen = c.identity, c.identity.record, call.position
     if not (record.id and seen.cluster_id) or seen.cluster_id in record.former_ids:
         return
@@ -142,11 +152,11 @@ def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
 
 
 def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
-    """Record an agent from another cluster, and return whether to suspect the registry instead."""
+    """Record an agent with a different cluster ID. Return whether the registry is likely wrong."""
     state = c.identity
     if AGENT + agent_id in c.registry:
-        # A registry that lists the agent but had no cluster ID is an old copy, from before the
-        # upgrade that added IDs.
+        # If the registry lists this agent but had no cluster ID, it is an old copy from before
+        # mesos-py added cluster IDs.
         return state.is_new and not state.is_chosen
     since_s = now.monotonic_s - c.options.agent_timeout_s
     state.strays = {key: at_s for key, at_s in state.strays.items() if at_s > since_s}
@@ -157,7 +167,7 @@ def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
 
 
 def require_member(c: Cluster, call: agent_pb2.Call.Register) -> None:
-    """Raise Unavailable for an agent of another cluster, which keeps its tasks and retries."""
+    """Raise Unavailable if an agent belongs to another cluster. The agent keeps its tasks."""
     record, theirs = c.identity.record, call.position.cluster_id
     if not record.id or theirs in ("", record.id, *record.former_ids):
         return
@@ -174,7 +184,7 @@ def may_be_outdated(c: Cluster, call: agent_pb2.Call.Register) -> bool:
 
 
 def drop_outdated_drain(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now: Now) -> None:
-    """Cancel a restored drain that the agent no longer has. The agent stays deactivated."""
+    """Cancel a drain that only an outdated registry still records. The agent stays deactivated."""
     if call.draining or not may_be_outdated(c, call):
         return
     record = registry_record.record_of(c, agent_id)
@@ -207,8 +217,8 @@ def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
         own = "it was empty" if state.is_new else f"it belongs to cluster {record.id}"
         record.suspicion = f"{own}, but {witness} belongs to cluster {theirs}"
         _add_former_id(record, theirs)
-    # Remember the witness's position, so that this master accepts the correct registry if that
-    # registry returns.
+    # Remember the reported cluster ID and change counter instead of this registry's. This master
+    # then recognizes the correct registry if it is brought back.
     state.position = reg.Position(cluster_id=theirs, mark=seen.mark)
 
 
@@ -223,7 +233,7 @@ def _hold_offers(c: Cluster, now: Now) -> None:
 
 
 def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
-    """Accept the registry if it is suspect, and call `done` once the decision is durable."""
+    """Accept a registry that seemed outdated, and call `done` once the decision is durable."""
     state = c.identity
     if state.is_suspect:
         choice = reg.Restoration(id=f"{c.info.id}-{state.record.terms[-1].last}")
@@ -231,7 +241,8 @@ def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
         _rewind(c, choice, now)
         state.position = None
         state.reported.update(c.agents)
-        # Make the agents re-register, which resends the withheld commands that still apply.
+        # Commands such as kills were withheld while the registry was in doubt. Make the affected
+        # agents re-register, which resends the commands that still apply.
         for agent_id in sorted(state.withheld & c.agents.keys()):
             liveness.force_reregistration(c, c.agents[agent_id], "the registry was accepted", now)
         state.withheld.clear()
@@ -258,9 +269,9 @@ def _await_agents(c: Cluster, now: Now) -> None:
 
 
 def review_reports(c: Cluster, _: str, now: Now) -> None:
-    """Stop waiting for agents after a rewind, once they have all had time to report.
+    """Stop waiting for agents after a restore or accept, once all have had time to register.
 
-    The registry cannot say when the last agent is back, because more may have joined since.
+    The wait is timed, because an outdated registry does not list the agents that joined later.
     """
     first_s, timeout_s = c.identity.first_report_s, c.options.agent_timeout_s
     if (

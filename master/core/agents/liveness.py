@@ -246,7 +246,8 @@ def mark_unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -
         c.add_unreachable_task(framework, task)
         task.released_wall_s = now.wall_s
         if c.archive is not None:
-            # Archive the task now, because a later leader learns of it only if its agent returns.
+            # Write the task to the history now. If the agent never returns, a later leader would
+            # not know about the task.
             c.archive.add_task(framework, task, now.wall_s)
         if len(framework.unreachable_tasks) > c.options.max_unreachable_tasks:
             oldest = next(iter(framework.unreachable_tasks.values()))

@@ -1,7 +1,7 @@
 """The maintenance schedule, and operator requests to take machines down and up.
 
-A window does not start automatically. It is announced to frameworks through inverse offers, and to
-the allocator, which starts no task whose time limit reaches into it.
+Machines do not go down automatically at the scheduled time. Frameworks are warned through inverse
+offers, and the allocator starts no task whose time limit extends into the maintenance.
 
 Requests take effect once durable, and are validated against the latest schedule including pending
 writes.
@@ -111,7 +111,8 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
         inverse_offers.forget_agent(c, agent.agent_id)
         if c.ledger.has(agent.agent_id):
-            # As in Mesos, clear the filters: a framework may have declined because of the window.
+            # As in Mesos, clear the offer filters, because a framework may have declined the agent
+            # due to its previous maintenance schedule.
             c.publish_agent(agent, now, attributes_changed=True)
     c.request_allocation(now)
 

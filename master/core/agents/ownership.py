@@ -1,7 +1,8 @@
-"""Keep the containers of an ID's earlier owner from passing to its present owner.
+"""Keep a principal that reuses a framework ID from inheriting the previous owner's containers.
 
-An agent can return with containers of a removed framework after the ID's owner record has expired
-and another principal has taken the ID. They are shut down, and the new owner never sees them.
+After a removed framework's owner record expires, another principal can take its ID. An agent may
+then return with the old framework's containers. These *foreign* containers are shut down, and the
+new owner never sees them.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ _NO_INFO: Final = pb.FrameworkInfo()
 def remove_foreign(
     c: Cluster, agent: Agent, report: Report, held: Mapping[tuple[str, str, str], Holder]
 ) -> None:
-    """Take foreign containers out of `report` and shut them down. They stay charged until then."""
+    """Shut down the containers of a framework ID's previous owner, and drop them from `report`.
+
+    Their resources stay allocated until the containers exit.
+    """
     agent.reused_ids = frozenset()
     if not c.options.authenticate_frameworks:
         return
@@ -48,10 +52,13 @@ def remove_foreign(
 
 
 def _find_foreign(c: Cluster, agent: Agent, report: Report) -> set[Key]:
-    """Return the foreign containers. An empty executor ID stands for a whole framework."""
+    """Return the (framework ID, executor ID) of each container that a previous owner launched.
+
+    An empty executor ID stands for the whole framework.
+    """
     assert agent.link is not None
     authorizer = c.caller(agent.link).policy.authorizer
-    # The empty name stands for the framework's user.
+    # An empty user name means the framework's default user.
     users: list[tuple[Key, str]] = [((framework_id, ""), "") for framework_id in report.frameworks]
     users += [(container_of(task), task.user) for task, _ in report.tasks.values()]
     users += [(key, info.command.user) for key, (info, _) in report.executors.items()]
@@ -62,8 +69,8 @@ def _find_foreign(c: Cluster, agent: Agent, report: Report) -> set[Key]:
         if not principal or earlier is None or earlier.principal == principal:
             continue
         if not earlier.principal:
-            # The container has no principal, so it predates security. Any principal that may run
-            # tasks as the container's user can adopt it.
+            # The container has no principal, so it was launched before authentication was enabled.
+            # Any principal that may run tasks as the container's user can adopt it.
             adopted = report.frameworks.get(key[0], _NO_INFO).principal == principal
             name = effective_user(user, earlier.user)
             if adopted or authorizer.decide(principal, Action.RUN_TASKS, name).allowed:

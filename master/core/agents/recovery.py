@@ -47,10 +47,12 @@ from mesos_py.v1 import security_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
 
-# With limits, offers resume once no agent has re-registered for this long.
+# If roles have limits, offers resume after a failover once no agent has re-registered for this
+# long.
 _QUIET_S: Final = 1.0
-# After the latest peer arrives, missing peers get this fraction of their timeout. The default of 30
-# s covers two connection attempts with their backoff.
+# While agents and schedulers are still reconnecting, a missing peer times out no earlier than this
+# fraction of its timeout after the latest arrival. By default that is 30 s, which covers two
+# connection attempts with backoff.
 GRACE_SHARE: Final = 0.4
 # Key -> a function that decodes the record, and raises if it is damaged.
 _SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {
@@ -201,7 +203,7 @@ def on_timeout(c: Cluster, agent_id: str, now: Now) -> None:
 
 
 def extend_timeout(c: Cluster, kind: str, name: str, timeout_s: float, now: Now) -> bool:
-    """Set an expired liveness timer again if peers are still arriving. Return whether it did."""
+    """Extend an expired liveness timer while peers are reconnecting. Return whether extended."""
     until_s = c.recovery.arrival_s + GRACE_SHARE * timeout_s
     if until_s <= now.monotonic_s:
         return False
@@ -214,14 +216,15 @@ def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
     """Record that an agent registered, and resume offers if enough agents are back."""
     recovery = c.recovery
     if agent_id in recovery.missing:
-        # Only an agent's first return extends the timeouts, so a flapping agent cannot hide a dead
-        # agent.
+        # Only an agent's first re-registration extends the other timeouts. Otherwise a flapping
+        # agent could keep a dead agent from ever timing out.
         recovery.missing.remove(agent_id)
         recovery.arrival_s = now.monotonic_s
     if not (recovery.held and _enough_registered(c)):
         return
     if recovery.missing and _has_limits(c):
-        # The tasks of missing agents do not count against limits yet.
+        # Wait briefly for more agents. Their tasks do not count against role limits yet, so offers
+        # could take a role over its limit.
         c.timers.set(("holdoff", ""), min(recovery.held_until_s, now.monotonic_s + _QUIET_S))
     else:
         resume_offers(c, now)
@@ -248,7 +251,7 @@ def _enough_registered(c: Cluster) -> bool:
 
 
 def resume_offers(c: Cluster, now: Now) -> None:
-    """End the allocation pause that follows a failover, unless the registry is suspect."""
+    """Resume offers after a failover, unless the registry seems to be empty or outdated."""
     c.recovery.held = c.identity.is_suspect
     c.timers.cancel(("holdoff", ""))
     c.request_allocation(now)

@@ -33,9 +33,9 @@ class Report:
     operations: list[pb.Operation] = field(default_factory=list)
     # Operation UUID -> reason that the agent did not apply it.
     not_done: dict[bytes, str] = field(default_factory=dict)
-    # By executor: the owners that differ from those in `frameworks`.
+    # By executor, the user and principal at its launch, if they differ from those in `frameworks`.
     owners: dict[Key, Owner] = field(default_factory=dict)
-    # By executor: its launch time and role. Older agents do not report them.
+    # Each executor's launch time and role. Agents on older mesos-py releases do not report these.
     launches: dict[Key, tuple[float, str]] = field(default_factory=dict)
     has_history: bool | None = None
 

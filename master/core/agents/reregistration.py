@@ -89,9 +89,10 @@ def charges(
 def max_overdraft(
     c: Cluster, agent_id: str, report: Report, charged: dict[Holder, Resources]
 ) -> int:
-    """Return the thousandths of CPUs that the agent's tasks may have lent to other tasks.
+    """Return by how many thousandths of CPUs pausing may have overcommitted an agent.
 
-    Every pausable task counts, because its pause may have ended or failed while a borrower runs.
+    Every pausable task counts, even if it is running now. The task may have resumed while another
+    task still uses the CPUs that it lent.
     """
     milli = 0
     for holder, resources in charged.items():
@@ -281,7 +282,8 @@ def _merge_task(
         return
     if task is None:
         task = c.restore_completed(framework, agent.agent_id, task_id)
-        # An agent that refused the launch reports neither its resources nor its exact role.
+        # Keep the master's values if the agent refused the launch, because the agent then reports
+        # neither the task's resources nor its exact role.
         if task is not None and (resources or not is_terminal(item.state)):
             # The task had left the ledger, so use the agent's values.
             task.role, task.resources = item.allocation_role or "*", resources
@@ -326,12 +328,13 @@ def _merge_task(
 
 
 def _adopt_update(c: Cluster, task: Task, item: pb.Task) -> None:
-    """Adopt the update that the agent has in flight."""
+    """Record the task's unacknowledged status update, as reported by its agent."""
     task.update_state = item.status_update_state
     task.update_uuid = item.status_update_uuid
     if not (is_terminal(item.status_update_state) and item.statuses):
         return
-    # The terminal update itself will count as a retry, and retries are not recorded.
+    # Add the terminal status to the task's history now. When the agent resends the update, the
+    # master will treat it as a duplicate and not record it.
     status = item.statuses[-1]
     if not task.statuses or task.statuses[-1].state != status.state:
         master_updates.add_to_history(c, task, status)

@@ -1,4 +1,4 @@
-"""Check a new advance reservation, and choose the agents for its bundles. Nothing changes state."""
+"""Validate a new advance reservation and choose its agents, without changing any state."""
 
 from __future__ import annotations
 
@@ -64,11 +64,11 @@ def _why_booked(booked: Booked) -> str:
 
 
 def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counter[str]:
-    """Place up to `count` bundles in addition to `kept`, and return them by agent ID.
+    """Choose agents for up to `count` more bundles, and return the new counts by agent ID.
 
-    Agents whose tasks end before the reservation starts are used first, the largest capacity first,
-    so that few agents are closed to long tasks. The remaining bundles go where the fewest tasks are
-    in the way.
+    `kept` has the bundles that are already placed. Agents whose tasks end before the reservation
+    starts are used first. Among them, the largest are preferred, so that few agents are closed to
+    long tasks. The remaining bundles go where they conflict with the fewest tasks.
     """
     fitting = [
         (spare, agent)
@@ -107,7 +107,7 @@ def _why_not_chosen(room: Room, agent: Agent) -> str:
 
 
 def check_resource_names(c: Cluster, bundle: Resources) -> None:
-    """Raise InvalidValue if there are agents, and none has a resource that the bundle names."""
+    """Raise InvalidValue for a resource name that no agent has, unless the cluster is empty."""
     known = {name for agent in c.agents.values() for name in agent.total.plain.scalars}
     if known and (name := min(bundle.scalars.keys() - known, default="")):
         reason = f"no agent has a resource named {name!r}{did_you_mean(name, known)}"
@@ -115,7 +115,7 @@ def check_resource_names(c: Cluster, bundle: Resources) -> None:
 
 
 def no_room(c: Cluster, room: Room, fitting: int) -> InsufficientResources:
-    """Build the error for a reservation of which only `fitting` bundles have room."""
+    """Build the error for an advance reservation of which only `fitting` bundles fit."""
     reservation, reasons = room.reservation, []
     for agent in c.agents.values():
         if not reservation.where.allows(agent.agent_id, agent.host):
@@ -162,7 +162,7 @@ def check_limits(c: Cluster, room: Room) -> None:
 
 
 def in_the_way(obstacles: Sequence[Obstacle], may_name: Callable[[Obstacle], bool]) -> Conflict:
-    """Build the error for tasks that would still run at the start."""
+    """Build the error for tasks that would still be running when a reservation starts."""
     named = [
         f"{each.holder.kind} {each.holder.name!r} on {each.agent.host.hostname} "
         + (

@@ -1,4 +1,4 @@
-"""Describe advance reservations: what they lack, and which tasks are in their way."""
+"""Report the status of advance reservations, including missing resources and conflicting tasks."""
 
 from __future__ import annotations
 
@@ -61,17 +61,17 @@ def status(
 
 
 def count_short(c: Cluster, now: Now) -> int:
-    """Count the reservations that lack a host or a bundle."""
+    """Count the advance reservations that are missing some of their hosts or resources."""
     agents = agents_by_name(c) if c.calendar else {}
     rooms = (Room(c, c.calendar, each, now) for each in c.calendar if each.end_s > now.wall_s)
     return sum(any(part.missing for part in _parts(c, room, agents)) for room in rooms)
 
 
 def made_short(c: Cluster, plan: Plan, now: Now) -> Iterator[str]:
-    """Describe each reservation that would lose hosts or bundles under a plan.
+    """Describe each advance reservation that would lose resources if `plan` were applied.
 
-    The plan's owners of hosts are checked at the reservation's start, or now if it has started.
-    Bundles that can move to other agents do not count.
+    Host ownership is evaluated at the reservation's start, or now if it has started. Resources that
+    the reservation can get on other agents do not count as lost.
     """
     calendar = c.latest_calendar
     agents = agents_by_name(c) if calendar else {}

@@ -1,7 +1,8 @@
 """Create, delete, move and expire advance reservations.
 
-A change takes effect once it is durable: the agents' windows are published, and the allocator
-enforces them. Until then, further changes build on `Cluster.latest_calendar`.
+A change takes effect once it is durable in the registry. The allocator is then told the reserved
+periods of each agent, and enforces them. `Cluster.latest_calendar` includes pending changes, and is
+the basis for further changes.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound, TooLarge
 from mesos_py.v1 import calendar_pb2 as cal
 
-# The longest time between reviews. Most changes of an agent also request one.
+# The longest interval between checks for expired or displaced reservations. Most agent changes also
+# trigger a check.
 REVIEW_S: Final = 60.0
 
 # --- Operator requests ---------------------------------------------------------------------------
@@ -97,7 +99,7 @@ def review(c: Cluster, _: str, now: Now) -> None:
         elif each.bundle:
             _repair(c, each, now)
     if ends := [each.end_s - now.wall_s for each in c.latest_calendar]:
-        # The margin keeps rounding from waking the core just before an end.
+        # Add 1 ms, so that rounding cannot make the timer fire just before a reservation ends.
         c.review_calendar(now, min(REVIEW_S, min(ends) + 0.001))
 
 
@@ -110,21 +112,22 @@ def usable_bundles(c: Cluster, room: Room, agent_id: str) -> int:
 
 
 def relocated(c: Cluster, room: Room) -> tuple[Reservation, int]:
-    """Return a reservation with its bundles moved off unusable agents, and how many have no room.
+    """Compute a reservation with its bundles moved off unusable agents, without storing it.
 
-    The reservation is `room.reservation` itself if no bundle moves. Nothing changes state.
+    Returns the reservation, and the number of bundles that fit nowhere. If no bundle moves, the
+    returned reservation is `room.reservation` itself.
     """
     old = room.reservation
     kept = +Counter({agent_id: usable_bundles(c, room, agent_id) for agent_id in old.placed})
     if (missing := old.count - kept.total()) <= 0:
         return old, 0
-    # Right after a failover, the best agents may not have re-registered yet.
+    # Move nothing right after a failover, because the best agents may not have re-registered yet.
     found = Counter() if c.recovery.held else placement.place(c, room, missing, kept)
     if not found:
         return old, missing
     placed = kept + found
     left = unplaced = missing - found.total()
-    # Bundles that have nowhere to go keep their agent, which may come back.
+    # Leave bundles that fit nowhere else on their old agent, which may become usable again.
     for agent_id, count in old.placed.items():
         stranded = min(left, count - kept[agent_id])
         placed[agent_id] += stranded
@@ -195,7 +198,7 @@ def _apply(c: Cluster, name: str, new: Reservation | None, now: Now) -> None:
 
 
 def _footprint(c: Cluster, reservation: Reservation | None) -> Counter[str]:
-    """Count a reservation's bundles, or 1 for a whole agent, by agent ID."""
+    """Return a reservation's number of bundles by agent ID. A whole agent counts as 1."""
     if reservation is None or reservation.bundle:
         return Counter(reservation.placed if reservation is not None else ())
     known = agents_by_name(c)

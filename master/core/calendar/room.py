@@ -47,7 +47,7 @@ def peak(periods: Iterable[tuple[Reservation, Mapping[str, int]]], from_s: float
     for each, scalars in periods:
         steps += (max(each.start_s, from_s), True, scalars), (each.end_s, False, scalars)
     found, held = Counter[str](), Counter[str]()
-    # At equal times, ends come first.
+    # At equal times, ends sort before starts, so back-to-back reservations do not add up.
     for _, starts, scalars in sorted(steps, key=lambda step: step[:2]):
         if starts:
             held.update(scalars)
@@ -67,9 +67,10 @@ def agents_by_name(c: Cluster) -> dict[str, list[Agent]]:
 
 
 class Room:
-    """The capacity of agents for one reservation, given the calendar's other reservations.
+    """The capacity that agents have left for one advance reservation, after all the others.
 
-    `planned` is a plan with its host owners, to use instead of the current plan.
+    Pass `planned`, a resource plan and its host owners, to evaluate that plan instead of the
+    current one.
     """
 
     def __init__(
@@ -89,7 +90,7 @@ class Room:
         self._planned = planned or (None if state is None else (state.plan, state.host_owners))
 
     def capacity(self, agent: Agent) -> Mapping[str, int]:
-        """Return the scalars of an agent that can be booked."""
+        """Return the agent's scalar resources that are available to advance reservations."""
         return self._c.capacity(agent).unreserved.scalars
 
     def others(self, booked: Iterable[Booked]) -> list[Booked]:
@@ -125,7 +126,8 @@ class Room:
         if not self.reservation.where.allows(agent.agent_id, agent.host):
             return "does not have the attributes"
         bundle, has_gpus = self.reservation.bundle, "gpus" in agent.total.plain.scalars
-        # Work without GPUs gets only the surplus of an agent with GPUs, even within a reservation.
+        # Tasks without GPUs may use only a GPU agent's surplus CPUs and memory, even within a
+        # reservation. A bundle without GPUs could therefore be unusable there.
         if bundle and has_gpus and "gpus" not in bundle.scalars and c.options.filter_gpu_resources:
             return "has GPUs, so only a bundle with GPUs can be booked there"
         return self._why_owned(AgentRow(agent.agent_id, agent.host, agent.total))
@@ -143,7 +145,7 @@ class Room:
         return "" if is_own else f"belongs to role {owner!r} under the plan"
 
     def bundles(self, agent: Agent, held: Iterable[Obstacle] = ()) -> int:
-        """Count the bundles that fit beside the agent's other reservations and `held`."""
+        """Count the bundles that fit on an agent, after other reservations and the `held` tasks."""
         left = self._left(agent, held)
         size = self.reservation.bundle.scalars
         return max(0, min(left[name] // milli for name, milli in size.items()))
@@ -161,7 +163,7 @@ class Room:
     def staying(self, agent: Agent) -> list[Obstacle]:
         """Return other roles' allocations that outlast the reservation's start, youngest first.
 
-        The part that lies within another reservation on the agent is left out.
+        Resources that a role uses within its own reservation on the agent are excluded.
         """
         c, now, found = self._c, self._now, []
         for holder, resources in c.ledger.allocations(agent.agent_id).items():
@@ -195,7 +197,7 @@ class Room:
 
 
 def _left_s(task: Task, now: Now) -> float:
-    """Return how long a task may still run, if its current pause lasts as long as it can."""
+    """Return the longest time until a task ends, assuming that its pause runs its full length."""
     pause = task.pause
     paused_s = 0.0 if pause is None else pause.current_s(math.inf)
     return task.until_s + paused_s - now.monotonic_s

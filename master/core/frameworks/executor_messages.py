@@ -23,7 +23,8 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
     executor = framework.executors.get((agent.agent_id, call.executor_id.value))
     try:
         if executor is not None:
-            # A message can make an executor run anything as its user.
+            # Require RUN_TASKS, because a message could make the executor run any code as its Unix
+            # user.
             framework.caller.require(Action.RUN_TASKS, framework.user_of(executor))
         elif c.lingers(agent.agent_id, framework.framework_id, "executor", call.executor_id.value):
             # The executor belongs to a removed framework that had this ID.

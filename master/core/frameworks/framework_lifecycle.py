@@ -88,7 +88,8 @@ def promote(c: Cluster, framework_id: str, now: Now) -> bool:
 def _attempt_of(call: sched.Call, caller: Caller) -> StreamAttempt:
     instance = call.subscribe.instance
     if instance and caller.principal is not None:
-        # Clients choose the name, so one principal could otherwise supersede another's streams.
+        # Scope the client-chosen instance name to the principal. Otherwise one principal could
+        # supersede another's streams by reusing the name.
         instance = f"{caller.principal}\0{instance}"
     return StreamAttempt(instance, call.subscribe.attempt)
 
@@ -160,8 +161,8 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
     roles = checked_roles(info)
     check_info(info)
     permissions.set_principal("subscribe.framework_info.principal", info, caller)
-    # The job scheduler must be able to subscribe in order to kill its tasks, so a forbidden role is
-    # withdrawn instead of rejected.
+    # Exempt the job scheduler, which must be able to subscribe in order to kill its tasks. In a
+    # forbidden role, it gets no new resources instead.
     if not caller.is_job:
         permissions.authorize_roles(caller, Action.REGISTER_FRAMEWORKS, roles)
         plans.check_roles(c, roles, c.frameworks.get(framework_id))
@@ -445,7 +446,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
 def failover_s(c: Cluster, framework: Framework) -> float:
     """Return how long the framework's scheduler may stay disconnected.
 
-    A framework that lost its stream to a failure of a master gets at least the agent timeout.
+    If a master failure caused the disconnect, the result is at least the agent timeout.
     """
     timeout_s = framework.info.failover_timeout
     if framework.recovered or framework.interrupted:
@@ -483,7 +484,8 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
         send_shutdown(c, c.agents[agent_id], framework_id)
         leftovers.watch(c, agent_id, now)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
-        # The agent resumes a paused task in order to kill it.
+        # End any pause in the master's records, because the agent resumes a task in order to kill
+        # it.
         pauses.end_loan(c, task, now)
         if is_charged := c.ledger.allocation(task.agent_id, task.holder) is not None:
             c.linger(task.agent_id, task.holder)

@@ -13,12 +13,12 @@ from mesos_py.v1 import scheduler_pb2 as sched
 
 
 def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
-    """Stop allocating to a framework in the roles that it has lost, and resume in the others.
+    """Suspend or resume allocation in each of a framework's roles, as its permissions now allow.
 
     The framework stays connected, because a disconnect would kill its tasks after the failover
     timeout.
     """
-    # Only a new denial is audited.
+    # Check with a copy of the caller that has no audit log, so that only new denials are audited.
     caller = framework.caller
     quiet = Caller(Policy(caller.policy.authorizer), caller.login)
     withdrawn = frozenset(role for role in framework.roles if role_refusal(c, quiet, role))
@@ -35,7 +35,7 @@ def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
 
 
 def findings(framework: Framework) -> list[str]:
-    """Describe the withdrawn roles, for EXPLAIN."""
+    """Describe the roles that the framework may no longer use, for EXPLAIN."""
     return [
         f"its principal may no longer use role {role!r}, so it is offered nothing in that role"
         for role in sorted(framework.withdrawn_roles)

@@ -61,7 +61,7 @@ def send_pending(c: Cluster, now: Now) -> None:
 
 
 def _awaited(c: Cluster, agent: Agent) -> set[str]:
-    """Return the IDs of the frameworks that a drain gives time to move their services."""
+    """Return the IDs of the frameworks whose service instances an agent's drain is waiting for."""
     return (
         {task.framework_id for task in service_instances(c, agent)} if agent.evacuating else set()
     )

@@ -46,7 +46,7 @@ class AgentCommand:
         self.operation = operation
         self.infos: list[pb.TaskInfo] = []
         self.new_executors: list[str] = []
-        # The wall-clock launch time of all tasks and executors in this plan.
+        # The wall-clock launch time of all tasks and executors in this `LaunchPlan`.
         self.launched_s = 0.0
 
 
@@ -60,8 +60,8 @@ class ValidTask:
         self.task = task
         self.executor = executor
         self.needed = needed
-        # A claim's volume operations. If there are any, `needed` includes the disk from which the
-        # volume is created.
+        # The volume operations that a transaction applies before this task. If there are any,
+        # `needed` includes the disk from which the volume is created.
         self.operations: tuple[pb.Offer.Operation, ...] = ()
 
     @property

@@ -27,7 +27,7 @@ from mesos_py.model.task_units import MAX_LEASE_S
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# How long a task is left alone after its agent has failed to pause it.
+# After an agent fails to pause a task, the master does not try that task again for this long.
 RETRY_S: Final = 3600.0
 _MAX_TOTAL_S: Final = 1e10
 
@@ -36,10 +36,10 @@ _MAX_TOTAL_S: Final = 1e10
 
 def apply_plans(c: Cluster, now: Now) -> None:
     """Begin, prolong and end pauses as the allocator requests after a cycle."""
-    # Allocators written for earlier releases lack this method.
+    # A custom allocator written for an older mesos-py release may lack `pauses`.
     plans: list[alloc.Pause] = getattr(c.allocator, "pauses", list)()
-    # Apply pauses before resumes, so that offers stay valid when one paused task replaces another
-    # as the lender.
+    # Apply pauses before resumes. When one task takes over lending CPUs from another, the other
+    # order would briefly overcommit the agent and rescind its offers.
     for plan in sorted(plans, key=lambda each: each.until_s is None):
         task = _find(c, plan.framework_id, plan.task_id)
         if task is None or task.agent_id != plan.agent_id or not _apply(c, task, plan, now):
@@ -47,7 +47,7 @@ def apply_plans(c: Cluster, now: Now) -> None:
 
 
 def _apply(c: Cluster, task: Task, plan: alloc.Pause, now: Now) -> bool:
-    """Carry out one decision. Return False if it is out of date."""
+    """Pause or resume one task as the allocator decided. Return False if no longer applicable."""
     if plan.until_s is None or not plan.until_s > now.monotonic_s:
         was_paused = task.is_paused
         resume(c, task, now)
@@ -62,7 +62,8 @@ def _apply(c: Cluster, task: Task, plan: alloc.Pause, now: Now) -> bool:
             Disclosure.to(c, c.frameworks[task.framework_id]).text(plan.reason)
         )
     _lend(c, task, state, min(plan.until_s, now.monotonic_s + MAX_LEASE_S), now)
-    # Rounding can make the difference exceed the maximum, and the agent would refuse that.
+    # Clamp again, because floating-point rounding can push the duration above MAX_LEASE_S, which
+    # the agent would reject.
     _command(c, task, state, min(state.resumes_s - now.monotonic_s, MAX_LEASE_S))
     if not was_paused:
         c.counters["pauses/begun"] += 1
@@ -79,7 +80,7 @@ def resume(c: Cluster, task: Task, now: Now) -> None:
 
 
 def end_loan(c: Cluster, task: Task, now: Now) -> None:
-    """Record that a task is no longer paused, without telling anyone.
+    """Record that a task is no longer paused, without notifying its agent or scheduler.
 
     If the task still has its allocation, offers that include its CPUs are rescinded.
     """
@@ -99,7 +100,7 @@ def end_loan(c: Cluster, task: Task, now: Now) -> None:
 
 
 def agent_lost(c: Cluster, task: Task, now: Now) -> None:
-    """End the CPU loan of a task whose agent is lost.
+    """Stop treating a task as paused, because its agent is lost.
 
     If the agent returns, its report determines whether the task is still paused.
     """
@@ -109,7 +110,7 @@ def agent_lost(c: Cluster, task: Task, now: Now) -> None:
 
 
 def on_timer(c: Cluster, name: str, now: Now) -> None:
-    """End a lease, or the wait after a failed pause."""
+    """Handle the expiry of a task's pause, or of the retry delay after a failed pause."""
     framework_id, _, task_id = name.partition("/")
     task = _find(c, framework_id, task_id)
     if task is None or task.pause is None:
@@ -138,7 +139,8 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdatePause, now: N
         # with them.
         return
     if was_paused:
-        # After a failure, the agent also reports the thaw, which must not end the wait for a retry.
+        # Do this only for a paused task, because `end_loan` also cancels the retry delay. After a
+        # failed pause, the agent sends another update for the resume, which must keep that delay.
         end_loan(c, task, now)
     if not call.pause.paused:
         _adopt_total(task, state, call.pause)
@@ -152,9 +154,9 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdatePause, now: N
 
 
 def on_reported(c: Cluster, task: Task, item: pb.Task, now: Now) -> None:
-    """Adopt the pause of a task that a registering agent reports.
+    """Restore a task's pause state from the report of a registering agent.
 
-    The agent's account in the ledger is new, so it has no loans yet.
+    Registration has reset the agent in the ledger, so no lent CPUs are recorded there yet.
     """
     known, reported = task.pause, item.pause
     if known is None and not item.HasField("pause"):
@@ -179,7 +181,7 @@ def on_reported(c: Cluster, task: Task, item: pb.Task, now: Now) -> None:
 
 
 def _adopt_total(task: Task, state: PauseState, reported: pb.TaskPause) -> None:
-    """Take the length of past pauses from the agent, whose clock enforces the time limit."""
+    """Use the agent's total of past pauses, because the agent enforces the task's time limit."""
     if reported.HasField("total_seconds"):
         total_s, current_s = _seconds(reported.total_seconds), _seconds(reported.current_seconds)
         state.ended_s = max(0.0, total_s - current_s) if reported.paused else total_s
@@ -214,7 +216,7 @@ def _lend(c: Cluster, task: Task, state: PauseState, until_s: float, now: Now) -
 
 
 def _cover_overdraft(c: Cluster, agent: Agent, now: Now) -> None:
-    """Rescind offers of CPUs, newest first, until the agent is no longer overdrawn."""
+    """Rescind offers of CPUs, newest first, until the agent's CPUs are not overcommitted."""
     offers = map(c.offers.__getitem__, agent.offers)
     for offer in sorted(offers, key=lambda each: (-each.made_s, each.offer_id)):
         if c.ledger.overdrawn(agent.agent_id) and "cpus" in offer.resources.scalars:

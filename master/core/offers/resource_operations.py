@@ -69,10 +69,12 @@ def validate_for_framework(
     *,
     authorized: bool = False,
 ) -> Conversion:
-    """Validate a framework's operation and return its resource conversion.
+    """Validate a framework's operation and return its resource conversion. Raises MesosPyError.
 
-    `available` is the agent's total and `left` the unused part of the offers. With `authorized`,
-    another permission covers the operation. Raises MesosPyError.
+    Args:
+        available: The agent's total resources.
+        left: The unused resources of the accepted offers.
+        authorized: Whether to skip the operation's ACL check, because another permission covers it.
     """
     _require_kind(operation)
     require_capable(agent, operation)

@@ -55,7 +55,7 @@ def _active(c: Cluster, plan: alloc.Revocation) -> list[ActiveRevocation]:
 
 
 def _reduce(c: Cluster, revocation: ActiveRevocation, plan: alloc.Revocation, now: Now) -> None:
-    """Replace a revocation's plan with a smaller plan, keeping the deadline."""
+    """Shrink a preemption in progress to the victims in `plan`, keeping its deadline."""
     revocation.plan = plan
     if not revocation.overdue:
         _rescind_inverse_offer(c, revocation)

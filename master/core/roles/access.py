@@ -13,7 +13,8 @@ def role_refusal(c: Cluster, caller: Caller, role: str) -> MesosPyError | None:
     """Return why the caller may not use the role, or None. Denials are audited."""
     try:
         caller.require(Action.REGISTER_FRAMEWORKS, role)
-        # Only jobs need these checks here. Other frameworks are checked when they subscribe.
+        # Only the job scheduler's frameworks need these checks here. Other frameworks are checked
+        # when they subscribe.
         if caller.is_job:
             if caller.principal is None and c.options.authenticate_jobs:
                 return caller.denied(Action.REGISTER_FRAMEWORKS, role, "frameworks need a login")

@@ -1,4 +1,4 @@
-"""Explain a framework's unmet needs by the rules that the allocator places them with."""
+"""Explain why a framework's requested tasks do not fit, using the allocator's placement rules."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
 
 _GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
-# By agent ID.
+# Resources by agent ID.
 _Amounts: TypeAlias = Mapping[str, Resources]
 
 
 def uncovered(c: Cluster, framework: Framework) -> list[Need]:
-    """Return the parts of the requests that the framework's tasks and executors do not cover."""
+    """Return the framework's declared demand, minus what its tasks and executors already hold."""
     framework_id = framework.framework_id
     pools = {role: Counter(c.ledger.held(framework_id, role)) for role in framework.roles}
     for role, pool in pools.items():
@@ -49,7 +49,7 @@ def uncovered(c: Cluster, framework: Framework) -> list[Need]:
 
 
 def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
-    """Explain why a need does not fit; return [] if it does."""
+    """Explain why the tasks of `need` do not fit on the cluster, or return [] if they fit."""
     wanted = need.resources
     what = f"{need.name!r} needs" if need.name else "it needs"
     agents = [
@@ -104,7 +104,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
 def _why_no_room(
     need: Need, agents: Sequence[AgentRow], free: _Amounts, on_surplus: bool, now: Now
 ) -> str:
-    """Explain why a need cannot start now on the agents large enough for it, or return ""."""
+    """Explain why tasks cannot start now on agents that are large enough, or return ""."""
     count = _together(need)
     wanted = _gang(need) if count > 1 else str(need.resources)
     if (room := _room(need, agents, free)) < count:
@@ -142,7 +142,7 @@ def _surplus(agent: AgentRow, free: Resources) -> Resources:
 
 
 def _beside(agent: AgentRow, windows: Sequence[Window], free: Resources) -> Resources:
-    """Return an upper bound on the free resources that remain outside the given windows.
+    """Return an upper bound on the free resources left by advance reservations and maintenance.
 
     The allocator may leave less, because it also counts the tasks that will still be running.
     """
@@ -162,7 +162,10 @@ def _free_for(c: Cluster, framework: Framework, agent_id: str) -> Resources:
 
 
 def _room(need: Need, agents: Iterable[AgentRow], amounts: _Amounts) -> int:
-    """Count the units that fit together, on agents with one value of `same` if it is required."""
+    """Count the tasks of `need` that fit into `amounts` at the same time.
+
+    If the tasks must share the attribute `need.same`, only agents with one value of it count.
+    """
     if not need.resources:
         return need.count
     by_value: Counter[str] = Counter()

@@ -96,7 +96,7 @@ def _check_placement(item: pb.Request) -> None:
 
 
 def need_of(item: pb.Request, role: str) -> alloc.Need:
-    """Convert a checked request to the allocator's description of demand."""
+    """Convert a validated `Request` message to the allocator's `Need`."""
     limit_ns = item.max_task_duration.nanoseconds
     return alloc.Need(
         role,
@@ -122,10 +122,10 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
 
 
 def apply_limits(c: Cluster, framework: Framework) -> bool:
-    """Apply role need limits to the declared needs; return whether the result changed.
+    """Cap a framework's declared demand at its roles' limits on demand. Return whether it changed.
 
-    Needs consume a limit in declaration order. One that exceeds it has its count reduced, or is
-    dropped if it is a gang or no bundle fits.
+    Requests count against a limit in declaration order. A request that exceeds the limit has its
+    task count reduced. The request is dropped if it is a gang, or if not even one task fits.
     """
     state = framework.needs
     before = state.rows

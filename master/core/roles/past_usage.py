@@ -1,7 +1,7 @@
-"""Sample what users hold, tell the allocator their past usage, and store it in the registry.
+"""Sample each user's resource usage, send its moving average to the allocator, and persist it.
 
-All of this runs only with `--usage-half-life`. The intervals follow the half-life, so that the
-means change by a few percent at most between two updates.
+This runs only with `--usage-half-life`. The intervals scale with the half-life, so that an average
+changes by at most a few percent between two updates.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ UPDATES_PER_HALF_LIFE: Final = 20
 # The shortest and longest time between two updates for the allocator.
 MIN_UPDATE_S: Final = 0.25
 MAX_UPDATE_S: Final = 60.0
-# The longest sampling interval. It does not divide a minute, so that samples do not keep missing
-# work that starts on a schedule.
+# The longest sampling interval. It is not a divisor of 60 s, so that samples do not consistently
+# miss short jobs that start on the minute.
 MAX_SAMPLE_S: Final = 7.0
 MIN_STORE_S: Final = 5.0
-# The smallest owners are left out of a record that would be larger.
+# The size limit of the registry record. If necessary, the users with the least usage are omitted.
 MAX_STORED_BYTES: Final = 256 * 1024
 _MAX_MILLI: Final = 1e18
 
@@ -39,7 +39,7 @@ def _update_s(means: UsageMeans) -> float:
 
 
 def start(c: Cluster, now: Now) -> None:
-    """Restore the stored means, aged by the time without a leader, and begin to sample.
+    """Load the stored usage averages, decay them by their age, and start sampling.
 
     Does nothing without a half-life, or if sampling has begun.
     """
@@ -55,7 +55,7 @@ def start(c: Cluster, now: Now) -> None:
 
 
 def read(record: reg.PastUsage) -> dict[Owner, dict[str, float]]:
-    """Decode the registry's record. Raises InvalidValue."""
+    """Decode the stored usage averages, by role and user. Raises InvalidValue."""
     for entry in record.entries:
         for name, milli in entry.thousandths.items():
             if not 0 <= milli <= _MAX_MILLI:
@@ -64,7 +64,7 @@ def read(record: reg.PastUsage) -> dict[Owner, dict[str, float]]:
 
 
 def sample(c: Cluster, _: str, now: Now) -> None:
-    """Take a sample, and update the allocator if that is due."""
+    """Sample the current usage, and send the averages to the allocator if an update is due."""
     if (means := c.past_usage) is None:
         return
     update_s = _update_s(means)
@@ -102,7 +102,8 @@ def _tell(c: Cluster, means: UsageMeans, now: Now) -> None:
     try:
         c.allocator.tell(PastUsage(rounded))
     except Exception as error:
-        # A plug-in that was written for an earlier release may reject events that it does not know.
+        # A custom allocator written for an older mesos-py release may reject this event. Log that
+        # once.
         if not c.counters.get("dropped/allocator-rejects-past-usage"):
             c.drop("allocator-rejects-past-usage", why=repr(error))
         return
@@ -110,7 +111,7 @@ def _tell(c: Cluster, means: UsageMeans, now: Now) -> None:
 
 
 def store(c: Cluster, _: str, now: Now) -> None:
-    """Write the means to the registry, unless the previous write is still pending."""
+    """Write the usage averages to the registry, unless the previous write is still pending."""
     if (means := c.past_usage) is None:
         return
     c.timers.set(_STORE, now.monotonic_s + max(_update_s(means), MIN_STORE_S))

@@ -211,7 +211,7 @@ def warnings(c: Cluster, now: Now) -> list[str]:
 
 
 def conflicts(policies: Mapping[str, RolePolicy], plan: Plan) -> Iterator[tuple[str, str]]:
-    """Yield each role and field of its policy that the plan governs and that is set."""
+    """Yield (role, field) for each role guarantee or limit that overlaps with a resource plan."""
     for role, policy in sorted(policies.items()):
         for field in ("guarantee", "limit") if role in plan.consumers else ("guarantee",):
             if getattr(policy, field):
@@ -260,7 +260,7 @@ def check_policy(c: Cluster, role: str, policy: RolePolicy, where: str) -> None:
 
 
 def effective_policies(c: Cluster) -> dict[str, RolePolicy]:
-    """Return the role policies, with each consumer's ratio, ownership and limit in place.
+    """Return the role policies, with the resource plan's ratios, ownership and limits filled in.
 
     A role guarantee or limit that was set under another allocator still applies, and is merged in.
     """

@@ -8,9 +8,10 @@ from master.core.state.records import Agent, Executor, Framework, Task
 
 
 class Archive(Protocol):
-    """A sink for ended allocations. Its methods neither block nor raise.
+    """The task history's receiver of ended tasks and executors. Methods never block or raise.
 
-    A task or executor is added again if it returns with its agent and then ends.
+    A task or executor can be added twice: when its agent is lost, and when it ends after that agent
+    has returned.
     """
 
     def add_task(self, framework: Framework, task: Task, now_s: float) -> None: ...

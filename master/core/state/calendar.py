@@ -1,7 +1,7 @@
-"""Advance reservations as the core holds them. Times are on the wall clock.
+"""The master's in-memory records of advance reservations. Times are on the wall clock.
 
-A reservation of hosts names them, so it also covers an agent that returns with a new ID. A
-reservation of resources is bound to agent IDs, and moves if one of its agents is lost.
+A reservation of whole hosts stores host names, so it also covers an agent that returns with a new
+ID. A reservation of resources is bound to agent IDs, and moves if one of its agents is lost.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from mesos_py.v1 import calendar_pb2 as cal
 
 DEFAULT_LEAD_S: Final = 7 * 86400
 MAX_RESERVATIONS: Final = 256
-# Per reservation.
+# These limits apply to each advance reservation.
 MAX_HOSTS: Final = 2000
 MAX_BUNDLES: Final = 100_000
 MAX_ATTRIBUTES: Final = 32
@@ -172,7 +172,7 @@ class Calendar:
         return [each for name in agent_names(hostname) for each in self._by_host.get(name, ())]
 
     def on(self, agent: Agent) -> list[Booked]:
-        """Return everything that is booked on an agent."""
+        """Return all advance reservations on an agent, both of the whole host and of resources."""
         if not self.by_name:
             return []
         return [*self.on_host(agent.host.hostname), *self._by_agent.get(agent.agent_id, ())]

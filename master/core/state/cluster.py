@@ -116,7 +116,8 @@ class Options:
     max_remembered_agents: int = 10_000
     # Whether logins are required, in which case each ID belongs to the first principal to use it.
     authenticate_frameworks: bool = False
-    # Whether frameworks need a login on any transport, and so the owners of jobs do.
+    # Whether job owners must authenticate. This is set if any framework API requires
+    # authentication.
     authenticate_jobs: bool = False
     authenticate_agents: bool = False
     transactions: TransactionLimits = field(default_factory=TransactionLimits)
@@ -197,7 +198,8 @@ class Cluster:
         self.standby_of_link: dict[int, str] = {}
         # Tasks and executors that are no longer tracked but hold resources until they exit.
         self.lingering: dict[tuple[str, str, str, str], Holder] = {}
-        # By agent: the lingering tasks of removed frameworks, each with the reason for its end.
+        # By agent ID, the tasks of removed frameworks that have not exited yet, each with the
+        # message for its final status.
         self.leftovers: dict[str, list[tuple[Framework, Task, str]]] = {}
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
@@ -216,7 +218,7 @@ class Cluster:
         # A defaultdict is faster to increment than a `Counter`. Read with `get`, because indexing
         # creates an entry that is exported as a metric.
         self.counters: defaultdict[str, int] = defaultdict(int)
-        # The total length of the pauses that have ended in this term.
+        # The total duration of the task pauses that have ended since this master became leader.
         self.paused_seconds = 0.0
         # By role, including offers to removed frameworks.
         self.offer_stats: dict[str, OfferStats] = {}
@@ -390,13 +392,13 @@ class Cluster:
         self.request_allocation(now)
 
     def review_calendar(self, now: Now, within_s: float = 1.0) -> None:
-        """Have the advance reservations checked. The delay lets one review cover many changes."""
+        """Schedule a check of the advance reservations. The delay batches several changes."""
         at_s, known_s = now.monotonic_s + within_s, self.timers.at_s(("calendar", ""))
         if self.latest_calendar and (known_s is None or at_s < known_s):
             self.timers.set(("calendar", ""), at_s)
 
     def follow_wall_clock(self, now: Now) -> None:
-        """Publish all windows again if the wall clock has jumped."""
+        """Resend reservation and maintenance times to the allocator if the wall clock jumped."""
         if self.windows.synchronize(now):
             for agent in self.agents.values():
                 if has_windows(agent, self.calendar) and self.ledger.has(agent.agent_id):
@@ -408,7 +410,7 @@ class Cluster:
         return (info.principal if self.options.authenticate_jobs else "") or info.user
 
     def is_kept_to_gpu_surplus(self, framework: Framework) -> bool:
-        """Return whether a framework may use agents with GPUs, but only for their surplus."""
+        """Return whether a framework may use only the surplus CPUs and memory of GPU agents."""
         return framework.wants_gpu_surplus and self.options.filter_gpu_resources
 
     def framework_row(self, framework: Framework) -> FrameworkRow:
@@ -537,7 +539,7 @@ class Cluster:
             self.archive.add_task(framework, task, now.wall_s)
 
     def archive_executor(self, framework: Framework, executor: Executor, now: Now) -> None:
-        """Record the end of an executor's own allocation."""
+        """Add an ended executor to the task history, if it held resources of its own."""
         if self.archive is not None and executor.resources:
             self.archive.add_executor(framework, executor, now.wall_s)
 

@@ -20,7 +20,7 @@ _NEVER_PAUSED: Final = PauseState()
 class TenantLedger(Ledger):
     """A ledger that implements `ClusterView`, using live references to the master's records.
 
-    Tenants exclude reserved resources, which cannot be revoked.
+    `Tenant.resources` excludes reserved resources, because they cannot be preempted.
     """
 
     def __init__(
@@ -60,7 +60,11 @@ class TenantLedger(Ledger):
         ]
 
     def tenants(self, agent_id: str) -> list[Tenant]:
-        """Return the agent's tasks, except terminating tasks that a revocation could not hasten."""
+        """Return the tasks on an agent that the allocator may consider for preemption.
+
+        A task that is already being killed is included only if preemption would shorten its grace
+        period.
+        """
         devices = self._agents[agent_id].devices if agent_id in self._agents else ()
         missing = {
             each.name: each.resource for each in devices if each.problem and not each.withheld
@@ -126,8 +130,8 @@ class TenantLedger(Ledger):
     def _tenant(self, task: Task, held: Resources, missing: Resources = EMPTY) -> Tenant:
         """Describe a task for the allocator.
 
-        Every pass reads the description, so it is cached in `task.tenant`. Code that changes the
-        task's pause must clear that cache.
+        Every scheduling pass reads the result, so it is cached in `task.tenant`. Code that changes
+        the task's pause state must clear that cache.
         """
         unit, known, pause = task.unit, task.tenant, task.pause or _NEVER_PAUSED
         # A task that is being killed no longer counts for its service or gang, and has no more work
@@ -169,7 +173,7 @@ class TenantLedger(Ledger):
 
 
 def _is_ready(task: Task) -> bool:
-    """Return whether a task is running and, if it has a health check, has last passed it."""
+    """Return whether a task is running and has passed its latest health check, if it has one."""
     if task.state != TASK_RUNNING:
         return False
     if task.extras is None or not task.extras.HasField("health_check"):
@@ -179,11 +183,15 @@ def _is_ready(task: Task) -> bool:
 
 
 def _take_missing(missing: dict[str, str], task: Task, held: Resources) -> Resources:
-    """Remove a task's devices from `missing` (name to resource), and return their amounts."""
+    """Return the amounts of a task's unavailable devices, and remove them from `missing`.
+
+    `missing` maps the name of each unavailable device to its resource name, such as "gpus".
+    """
     amounts: dict[str, int] = {}
     for name in devices_of(task.statuses):
         resource = missing.get(name, "")
-        # The members of a task group all list their executor's devices.
+        # Count no more devices than the task holds. Every task in a task group lists all of its
+        # executor's devices.
         if (milli := amounts.get(resource, 0) + MILLI) <= held.scalars.get(resource, 0):
             amounts[resource] = milli
             del missing[name]

@@ -29,7 +29,7 @@ _NAMES: Final = re.compile(
     rf"(?<=framework ){_QUOTED} \((?P<framework>[^)]*)\)"
     rf"|(?<=role )(?P<role>{_QUOTED})"
     rf"|(?<=advance reservation )(?P<reservation>{_QUOTED})"
-    # The messages of the plan allocator, whose consumers are roles.
+    # These patterns match consumer names in the plan allocator's messages. A consumer is a role.
     r"|(?P<consumer>(?<=reclaimed for )\S+(?= \(owns )|(?<=, and )\S+(?= lends at most | has not\b)"
     r"|(?<=the plan puts consumer )\S+)"
 )
@@ -37,11 +37,12 @@ _NOBODY: Final = Caller(Policy(Authorizer(permissive=False)))
 
 
 class Disclosure:
-    """What one reader may learn about frameworks and roles.
+    """A filter that hides the frameworks and roles that one caller may not view.
 
     Args:
-        roles: The roles that the messages are about. They and their ancestors are always named.
-        framework_id: A framework that is always named.
+        roles: The roles that the messages are about. These roles and their ancestors are never
+            hidden.
+        framework_id: A framework that is never hidden.
     """
 
     def __init__(
@@ -55,14 +56,15 @@ class Disclosure:
 
     @classmethod
     def to(cls, c: Cluster, framework: Framework) -> Disclosure:
-        """Return what a framework's scheduler may learn."""
-        # A recovered framework has no caller until its scheduler subscribes.
+        """Return the `Disclosure` for messages that are sent to a framework's scheduler."""
+        # After a failover, a framework's credentials are unknown until its scheduler subscribes
+        # again. Assume no permissions until then.
         is_unknown = framework.recovered and c.options.authenticate_frameworks
         caller = _NOBODY if is_unknown else framework.caller
         return cls(c, caller, framework.allowed_roles, framework.framework_id)
 
     def role(self, name: str) -> bool:
-        """Return whether a role may be named."""
+        """Return whether the caller may see a role's name."""
         return (
             name == "*"
             or any(is_under(own, name) for own in self._roles)
@@ -70,7 +72,7 @@ class Disclosure:
         )
 
     def framework(self, framework_id: str) -> bool:
-        """Return whether a framework may be named."""
+        """Return whether the caller may see a framework's name and ID."""
         if framework_id == self._framework_id or self._caller.may_all(Action.VIEW_FRAMEWORKS):
             return True
         c = self._c

@@ -19,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 _MAX_CACHED_RESOURCES: Final = 1024
 _MAX_CACHED_BYTES: Final = 4096
-# The tags and lengths of values shorter than this are encoded in advance.
+# The protobuf tag and length prefix is precomputed for each value size below this.
 _MAX_SHORT_BYTES: Final = 512
 
 
@@ -33,7 +33,7 @@ def _varint(number: int) -> bytes:
 
 
 class Field:
-    """The encoder of a string, bytes or message field."""
+    """An encoder for one length-delimited protobuf field: a string, bytes or a message."""
 
     def __init__(self, number: int) -> None:
         self._tag = _varint(number << 3 | 2)

@@ -1,4 +1,4 @@
-"""What a leader knows about its cluster's identity. `master.core.agents.identity` has the rules."""
+"""The state with which `master.core.agents.identity` detects a lost or outdated registry."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Final
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1.agent_pb2 import Event
 
-# A suspect leader does not send these events. A DRAIN can also cancel a drain.
+# These events are withheld from agents while the registry may be outdated. Note that a DRAIN event
+# can cancel a drain as well as start one.
 DESTRUCTIVE_EVENTS: Final = frozenset(
     {
         Event.KILL_TASK,
@@ -23,19 +24,20 @@ DESTRUCTIVE_EVENTS: Final = frozenset(
 
 @dataclass(slots=True)
 class Identity:
-    """The cluster's identity during one term.
+    """The cluster ID, and the evidence on whether the registry is current, for one leader term.
 
     Attributes:
-        record: The latest `cluster` record. It is empty without a durable registry.
-        position: The position that this master should remember, once there is a durable one.
-        is_new: Whether this term created the identity.
+        record: The registry's latest `cluster` record. It is empty without a durable registry.
+        position: The durable cluster ID and change counter that this master should remember.
+        is_new: Whether this leader created the cluster ID.
         is_chosen: Whether the operator restored or accepted the registry for this term.
-        witnesses: The agents that remember positions.
+        witnesses: The agents that are able to remember `position`.
         strays: The refused agents of other clusters, with the time of their last attempt.
-        withheld: The agents that missed an event because the leader was suspect.
-        reported: The agents whose tasks the job scheduler has yet to see, after a rewind.
+        withheld: The agents from which an event was withheld because of `is_suspect`.
+        reported: The agents whose tasks the job scheduler has yet to see after a restore or accept.
         first_report_s: When the first agent registered in this term.
-        on_change: Tells the shell of a durable change or a report. It must not change the core.
+        on_change: Called after a durable change or an agent's report. It must not change the
+            cluster state.
     """
 
     record: reg.Cluster = field(default_factory=reg.Cluster)
@@ -51,7 +53,7 @@ class Identity:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the registry is empty, outdated or foreign, and the operator has to decide."""
+        """Whether the registry seems empty, outdated or another cluster's, and is unconfirmed."""
         return bool(self.record.suspicion)
 
     @property
@@ -61,7 +63,7 @@ class Identity:
 
     @property
     def warning(self) -> str:
-        """The suspicion and its remedy, or an empty string."""
+        """A message that says why the registry is distrusted and how to fix that, or ""."""
         if not self.is_suspect:
             return ""
         return (

@@ -70,15 +70,16 @@ class Row:
     allocated: dict[Holder, Resources] = field(default_factory=dict)
     # Offered and allocated scalars, excluding the short-task share. None until first needed.
     long: dict[str, int] | None = None
-    # `unavailable` is the amount to keep out of `total`. `withheld` is the part that has been
-    # removed so far.
+    # `unavailable` is the amount of unusable devices to remove from `total`. `withheld` is the part
+    # removed so far, since only free resources can be removed.
     unavailable: Mapping[str, int] | None = None
     withheld: Resources = EMPTY
-    # Thousandths of CPUs that are in use beyond the total and the loans.
+    # The CPU overcommitment in thousandths. It arises when a paused task resumes while other tasks
+    # still use its CPUs.
     overdrawn: int = 0
 
     def repay(self) -> None:
-        """Reduce the overdraft by the CPUs that are free."""
+        """Use any free CPUs to reduce the CPU overcommitment in `overdrawn`."""
         if self.overdrawn and (milli := min(self.overdrawn, self.free.scalars.get("cpus", 0))):
             self.free, self.overdrawn = self.free - _cpus(milli), self.overdrawn - milli
 
@@ -123,7 +124,7 @@ class Ledger:
         return self._held.get((framework_id, role), _NOTHING)
 
     def held_by_framework(self) -> Mapping[tuple[str, str], Mapping[str, int]]:
-        """Return every non-empty result of `held`, by framework and role."""
+        """Return the offered and allocated resources by (framework ID, role), omitting zeros."""
         return self._held
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
@@ -185,7 +186,7 @@ class Ledger:
         return sum(self._loans.get(agent_id, {}).values())
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return the thousandths of CPUs that must be released before any become free."""
+        """Return an agent's CPU overcommitment from resumed tasks, in thousandths of CPUs."""
         row = self._rows.get(agent_id)
         return row.overdrawn if row is not None else 0
 
@@ -252,10 +253,11 @@ class Ledger:
         allocated: Mapping[Holder, Resources],
         max_overdraft: int = 0,
     ) -> None:
-        """Add or replace an agent's account with its total resources and allocations.
+        """Add or replace an agent's entry, with its total resources and allocations.
 
-        The new account has no loans. Raises Conflict, without changing state, if the agent has
-        offers or is overallocated by more than `max_overdraft` thousandths of CPUs.
+        Any record of CPUs lent by paused tasks is cleared. Raises Conflict, without changing state,
+        if the agent has offers or is overallocated by more than `max_overdraft` thousandths of
+        CPUs.
         """
         used, overdrawn = require_fit(agent_id, amount, allocated, max_overdraft)
         old = self._rows.get(agent_id)
@@ -289,7 +291,7 @@ class Ledger:
         self._first_version = max(self._first_version, row.version + 1)
 
     def withhold(self, agent_id: str, unavailable: Mapping[str, int] | None = None) -> bool:
-        """Remove unavailable scalars from the agent's total, as far as they are free.
+        """Remove unavailable devices from an agent's total, to the extent that they are free.
 
         Unreserved resources are removed first. `unavailable` replaces the previous amounts. If it
         is None, the previous amounts are applied again to the resources that are free now. Returns
@@ -453,9 +455,9 @@ class Ledger:
             self.touch(agent_id)
 
     def recall(self, agent_id: str, holder: Holder) -> bool:
-        """End a task's CPU loan, or return False if the task has none.
+        """Take back the CPUs that a paused task lent, or return False if it lent none.
 
-        If the lent CPUs are still in use, the agent becomes overdrawn by that amount.
+        Any of these CPUs that are still in use are added to the agent's `overdrawn` amount.
         """
         loans = self._loans.get(agent_id)
         if loans is None or holder not in loans:
@@ -589,7 +591,7 @@ def _pair(owner: Holder | Offered) -> tuple[str, str]:
 def _same_account(
     one: Offered, offers: dict[str, Offered], claims: dict[Holder, Resources]
 ) -> bool:
-    """Return whether all offers and claims count toward the same totals as `one`."""
+    """Return whether all offers and claims have the framework, role and `short` flag of `one`."""
     for offered in offers.values():
         if not one.is_charged_to(offered.framework_id, offered.role, offered.short):
             return False
@@ -599,7 +601,7 @@ def _same_account(
 def require_fit(
     agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources], max_overdraft: int = 0
 ) -> tuple[Resources, int]:
-    """Return the part of `amount` that is allocated, and the thousandths of CPUs beyond it.
+    """Return the allocated part of `amount`, and the CPU overcommitment in thousandths.
 
     Raises Conflict if the allocations exceed `amount` by more than `max_overdraft`.
     """

@@ -23,7 +23,7 @@ MAX_ENDED: Final = 10_000
 
 
 class Owners:
-    """The owner records of a registry."""
+    """The registry's records of which principal and user own each framework ID."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -34,7 +34,7 @@ class Owners:
         return FRAMEWORK_OWNER + framework_id in self._registry
 
     def get(self, framework_id: str) -> reg.Owner | None:
-        """Return the record of a framework, which may have been removed."""
+        """Return a framework's owner record, which can exist even after the framework's removal."""
         return self._registry.read(FRAMEWORK_OWNER + framework_id, reg.Owner())
 
     def user_of(self, framework_id: str) -> str | None:
@@ -45,11 +45,11 @@ class Owners:
         return owner.user
 
     def is_pending(self, framework_id: str) -> bool:
-        """Return whether a failover could still lose the framework's record."""
+        """Return whether the framework's owner record has yet to become durable."""
         return not self._registry.is_durable(FRAMEWORK_OWNER + framework_id)
 
     def record(self, info: pb.FrameworkInfo, on_durable: Callable[[Now], None], now: Now) -> None:
-        """Record the principal and user of an authorized subscription, unless they are known."""
+        """Store a subscribing framework's principal and user, unless they are already recorded."""
         if self.user_of(info.id.value) is not None:
             return
         key = FRAMEWORK_OWNER + info.id.value
@@ -58,7 +58,7 @@ class Owners:
         self._registry.write({OWNERS: reg.Owner(), key: owner}, on_durable, now)
 
     def end(self, framework_id: str, now: Now) -> None:
-        """Mark the record of a removed framework, and drop the oldest beyond MAX_ENDED."""
+        """Mark a removed framework's owner record as ended. Keep at most MAX_ENDED such records."""
         if (owner := self.get(framework_id)) is None:
             return
         key = FRAMEWORK_OWNER + framework_id

@@ -14,15 +14,15 @@ from typing import Final, TypeAlias
 Owner: TypeAlias = tuple[str, str]
 
 MAX_OWNERS: Final = 2000
-# An idle owner is forgotten below this fraction of the cluster.
+# An idle user's average is discarded once it falls below this fraction of the cluster.
 MIN_SHARE: Final = 1e-6
 
 
 class UsageMeans:
-    """The means of all owners.
+    """The moving average of resource usage for each (role, user) pair.
 
-    `sample` takes time linear in the owners that hold something. `fold`, which makes the samples
-    part of `means`, takes time linear in all owners and can be called less often.
+    `sample` is cheap, because it visits only the users that hold resources. `fold` merges the
+    samples into `means`. It visits all users, and can be called less often.
     """
 
     def __init__(self, half_life_s: float) -> None:
@@ -31,11 +31,11 @@ class UsageMeans:
         # The result of `rounded` that the allocator was last sent.
         self.published: dict[Owner, dict[str, int]] = {}
         self.folded_s = self._sampled_s = 0.0
-        # Amounts multiplied by seconds, since the last fold.
+        # The usage in resource-seconds since the last call of `fold`.
         self._recent: dict[Owner, dict[str, float]] = {}
 
     def start(self, means: Mapping[Owner, Mapping[str, float]], age_s: float, now_s: float) -> None:
-        """Begin with means that were computed `age_s` ago."""
+        """Initialize from stored averages, decaying them by their age `age_s`."""
         kept = self._kept(age_s)
         self.means = {
             owner: {name: kept * milli for name, milli in amounts.items()}
@@ -44,8 +44,9 @@ class UsageMeans:
         self.folded_s = self._sampled_s = now_s
 
     def sample(self, held: Mapping[Owner, Mapping[str, int]], now_s: float) -> None:
-        """Count `held` as what the owners have held since the previous sample."""
-        # The samples between two folds have equal weight, which is exact for a single sample.
+        """Record `held` as each user's usage for the whole time since the previous sample."""
+        # As an approximation, samples do not decay relative to each other between two calls of
+        # `fold`. With one sample per call, the result is exact.
         seconds, self._sampled_s = now_s - self._sampled_s, now_s
         for owner, amounts in held.items():
             recent = self._recent.setdefault(owner, {})
@@ -53,7 +54,10 @@ class UsageMeans:
                 recent[name] = recent.get(name, 0.0) + seconds * milli
 
     def fold(self, total: Mapping[str, int]) -> None:
-        """Add the samples to the means, and forget small entries. `total` is the cluster's size."""
+        """Merge the recent samples into the averages, and drop entries that are negligible.
+
+        `total` is the cluster's capacity.
+        """
         seconds = self._sampled_s - self.folded_s
         if seconds <= 0:
             return
@@ -72,7 +76,7 @@ class UsageMeans:
         self.means = {owner: self.means[owner] for owner in owners[:MAX_OWNERS]}
 
     def rounded(self) -> dict[Owner, dict[str, int]]:
-        """Return the means that are at least one thousandth, largest owner first."""
+        """Return the non-zero averages in whole thousandths, the heaviest user first."""
         found = {
             owner: {name: whole for name, milli in amounts.items() if (whole := round(milli))}
             for owner, amounts in self.means.items()
@@ -84,7 +88,8 @@ class UsageMeans:
 
 
 def _share(amounts: Mapping[str, float], total: Mapping[str, int]) -> float:
-    # A resource that no agent has counts as one unit, because its agents may return.
+    # If no agent has a resource now, assume a total of 1 (1000 thousandths). The usage is then kept
+    # in case those agents return.
     return max(
         (milli / max(total.get(name, 0), 1000) for name, milli in amounts.items()), default=0
     )

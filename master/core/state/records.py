@@ -73,16 +73,16 @@ class Task:
     kill_pending: bool = False
     pending_kill: pb.KillPolicy | None = None
     kill_cause: KillCause | None = None
-    # Whether the pending kill allows more time than a revocation would.
+    # Whether the pending kill has a longer grace period than a preemption would give.
     has_long_grace: bool = False
     # When the task ended or became unreachable. Unlike `ended_wall_s`, this time is on the master's
     # clock.
     released_wall_s: float | None = None
     # None if the task has never been paused.
     pause: PauseState | None = None
-    # The result of `unit`, because the scheduler reads it for every candidate.
+    # The cached value of `unit`, which the allocator reads for every preemption candidate.
     _unit: UnitLabels | None = None
-    # The allocator's last view of the task.
+    # The cached description of this task for the allocator.
     tenant: Tenant | None = None
 
     def __init__(
@@ -122,7 +122,7 @@ class Task:
 
     @property
     def unit(self) -> UnitLabels:
-        """The gang, service and priority that the task's labels state."""
+        """The task's gang, service and priority, parsed from its labels."""
         if self._unit is None:
             self._unit = UnitLabels() if self.extras is None else _unit_of(self.extras)
         return self._unit
@@ -136,7 +136,7 @@ class Task:
 
     @property
     def is_terminating(self) -> bool:
-        """Whether the task has ended, or is being killed at least as fast as by a revocation."""
+        """Whether the task has ended, or is being killed so soon that preemption gains nothing."""
         return is_terminal(self.state) or (self.kill_pending and not self.has_long_grace)
 
     @property
@@ -184,7 +184,8 @@ def _unit_of(extras: pb.Task) -> UnitLabels:
         # Pausing would be useless, because no other task could use this task's exclusive cores.
         unit = unit._replace(pausable=False)
     job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
-    # The job scheduler of 0.3.0 did not mark services, so any of its tasks may be a database.
+    # Treat a job's task without a `need` label as a service. mesos-py 0.3.0 did not label services,
+    # so such a task could be a database that must be protected.
     return unit._replace(service=job) if job and not unit.need else unit
 
 
@@ -282,7 +283,7 @@ NO_ATTEMPT: Final = StreamAttempt()
 
 
 class Offer:
-    """An outstanding offer of the resources of a grant."""
+    """An outstanding offer, made from one of the allocator's `Grant` decisions."""
 
     def __init__(self, offer_id: str, grant: Grant, made_s: float) -> None:
         self.offer_id = offer_id
@@ -393,7 +394,7 @@ class GuaranteeThrottle:
 
     pushed_s: float = -math.inf
     looked_up: int = 0
-    # Set by simulations whose frameworks ignore the broadcasts.
+    # Disables guarantee updates. Simulations set this if their frameworks ignore the updates.
     muted: bool = False
 
 
@@ -522,10 +523,11 @@ class PolicyStatus(NamedTuple):
 class PolicyDistribution:
     """The security policy that agents should enforce, and the agents that wait for it."""
 
-    # The durable revision. Until there is one, agents are compared with this master's files.
+    # The policy stored in the registry. If there is none yet, agents' policies are compared with
+    # `files_digest`, the digest of this master's policy files.
     revision: security_pb2.Revision = field(default_factory=security_pb2.Revision)
     files_digest: str = ""
-    # Set while the term's first revision is being stored.
+    # Whether distribution is suspended while a new leader stores its first policy revision.
     paused: bool = False
     queue: OrderedDict[str, None] = field(default_factory=OrderedDict)
     not_before_s: float = 0.0
@@ -566,7 +568,7 @@ class Agent:
     terminal_acks: dict[bytes, tuple[str, str, int]] = field(default_factory=dict)
     executors: set[tuple[str, str]] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
-    # Framework IDs under which the agent reported containers of an earlier owner.
+    # The framework IDs for which the agent reported containers launched by the ID's previous owner.
     reused_ids: frozenset[str] = frozenset()
     # By uuid.
     operations: dict[bytes, Operation] = field(default_factory=dict)
@@ -587,11 +589,13 @@ class Agent:
     network: pb.NetworkUsage | None = None
     # The agent's security policy, or None if the agent does not report one.
     policy: PolicyStatus | None = None
-    # See `master.core.agents.clones`.
+    # Identifies the agent's work directory during one boot. See `master.core.agents.clones`.
     origin: str = ""
-    # Other processes that claimed this agent's ID: instance -> value of `round_trips` at that time.
+    # Possible clones: other processes that tried to register with this agent's ID. Maps each
+    # process's instance name to the value of `round_trips` at its first attempt.
     rivals: dict[str, int] = field(default_factory=dict)
-    # The value from the last REGISTER call; None if the agent keeps no task history.
+    # Whether the agent's task history may have had records at registration. None if the agent keeps
+    # no task history.
     has_history: bool | None = None
     # The messages of the agent's failing health checks, by check name.
     problems: dict[str, str] = field(default_factory=dict)
@@ -600,8 +604,8 @@ class Agent:
     can_pause: bool = False
     can_signal: bool = False
     pause_sequence: int = 0
-    # Whether a claim is waiting for preempted tasks on this agent to exit. Pausing those tasks
-    # would give their CPUs to other work.
+    # Whether a transaction is waiting for preempted tasks on this agent to exit. Pausing those
+    # tasks would give their CPUs to other work.
     is_preempting: bool = False
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None

@@ -28,16 +28,19 @@ OWNERS: Final = "owners"
 # Storage uses format 3 once it holds a plan.
 PLAN: Final = "plan/"
 PLAN_CLOCK: Final = "plan-clock"
-# Storage uses format 4 once it holds a policy, which older masters would not enforce.
+# Storing a security policy raises the registry format to 4. That locks out older masters, which
+# would not enforce the policy.
 SECURITY_POLICY: Final = "security-policy"
-# The job scheduler's records, which are opaque here. Storage uses format 5 once it holds one.
+# The job scheduler's records, which the master does not parse here. Storing one raises the registry
+# format to 5.
 JOBS: Final = "jobs/"
-# Advance reservations. Storage uses format 6 once it holds one, which older masters would ignore.
+# Advance reservations. Storing one raises the registry format to 6. That locks out older masters,
+# which would ignore the reservation.
 CALENDAR: Final = "calendar/"
 PAST_USAGE: Final = "past-usage"
 CLUSTER: Final = "cluster"
 RESTORATION: Final = "restoration"
-# By key, or by prefix up to the first slash.
+# The registry format that each key, or key prefix up to the first slash, requires.
 _FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5, CALENDAR: 6}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
@@ -85,7 +88,7 @@ class Registry:
         # Key -> number of its latest write that is not durable yet.
         self._pending_keys: dict[str, int] = {}
         self._number = 0
-        # Receives the keys that each write to a durable registry changes.
+        # Called with the changed keys on each write, if the registry is durable.
         self.on_write: Callable[[Collection[str], Now], None] = lambda keys, now: None
 
     def load(self, records: Mapping[str, bytes]) -> None:

@@ -89,11 +89,11 @@ class Account:
 
 @dataclass(slots=True)
 class Revocations:
-    """All ongoing revocations.
+    """All revocations (preemptions) in progress.
 
     Attributes:
         touched: The agents that changed since the last check.
-        lost_seconds: Whole resources multiplied by the running times of preempted tasks, by name.
+        lost_seconds: The work lost to preemption by resource name, such as CPU-seconds for "cpus".
     """
 
     accounts: dict[AccountKey, Account] = field(default_factory=dict)

@@ -44,7 +44,7 @@ class PauseState:
         self.since_s, self.resumes_s, self.message = None, math.inf, ""
 
     def describe(self, now_s: float) -> pb.TaskPause:
-        """Build the message that schedulers and operators get."""
+        """Build the `TaskPause` message that reports this state to schedulers and operators."""
         now_s = now_s if self.since_s is None else max(now_s, self.since_s)
         found = pb.TaskPause(paused=self.since_s is not None, total_seconds=self.total_s(now_s))
         if self.since_s is not None:

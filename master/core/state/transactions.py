@@ -77,7 +77,7 @@ class Watcher:
         self.backlog.update(dict.fromkeys(agent_ids, True))
 
     def set_outlook(self, outlook: Outlook) -> None:
-        """Queue an outlook, if it differs from the previous one."""
+        """Queue the allocator's latest decisions for sending, if they have changed."""
         if outlook is not self.outlook and outlook != self.outlook:
             self.outlook, self.outlook_due = outlook, True
 
@@ -102,7 +102,7 @@ class Earmark:
     revocations: list[ActiveRevocation] = field(default_factory=list)
     # Whether `wanted` includes the resources of a new executor.
     starts_executor: bool = False
-    # The volume operations that precede a task, by task ID.
+    # By task ID, the volume operations to apply before launching the task.
     operations: dict[str, tuple[pb.Offer.Operation, ...]] = field(default_factory=dict)
 
     @property

@@ -1,8 +1,8 @@
-"""Describe maintenance and advance reservations to the allocator, as windows on agents.
+"""Convert maintenance and advance reservations to the allocator's `Window` periods.
 
-Operators give wall-clock times, and the allocator works on the monotonic clock. All windows are
-converted with one offset, which changes only when the wall clock jumps. An agent's windows are
-therefore equal each time that they are built.
+Operators give wall-clock times, but the allocator uses the monotonic clock. All times are converted
+with one stored offset, which changes only when the wall clock jumps. Converting the same schedule
+twice therefore gives equal results.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from mesos_py.allocation import Window
 from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
 
-# A larger change of the offset counts as a jump of the wall clock.
+# If the wall clock moves by more than this relative to the monotonic clock, it counts as a jump.
 MAX_DRIFT_S: Final = 0.5
 
 
@@ -28,17 +28,17 @@ def maintenance_times(times: pb.Unavailability) -> tuple[float, float]:
 
 
 class Windows:
-    """The source of `AgentRow.windows`."""
+    """A converter from maintenance and advance reservations to `AgentRow.windows`."""
 
     def __init__(self) -> None:
         # Wall-clock time minus monotonic time.
         self._offset_s = math.inf
-        # Whether a reservation lacks agents. If so, any agent change triggers a review of the
-        # calendar.
+        # Whether an advance reservation is short of agents. If so, any agent change triggers
+        # another attempt to place the reservation.
         self.awaits_agents = False
 
     def synchronize(self, now: Now) -> bool:
-        """Follow a jump of the wall clock. Return whether there was one."""
+        """Update the clock offset if the wall clock has jumped. Return whether it has."""
         offset_s = now.wall_s - now.monotonic_s
         if abs(offset_s - self._offset_s) <= MAX_DRIFT_S:
             return False
@@ -46,7 +46,7 @@ class Windows:
         return True
 
     def of(self, agent: Agent, calendar: Calendar, now: Now) -> tuple[Window, ...]:
-        """Return the agent's windows."""
+        """Return the agent's maintenance and advance reservation periods in monotonic time."""
         if not has_windows(agent, calendar):
             return ()
         if self._offset_s == math.inf:

@@ -21,14 +21,14 @@ def copy_policy(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
 
 
 def grace_limits(c: Cluster) -> pb.GraceLimits:
-    """Return the limits of grace periods, for schedulers to tell their users."""
+    """Return the master's caps on kill grace periods, so that schedulers can report them."""
     longest_s = c.options.max_kill_grace_s
     revocation_s = min(longest_s, c.options.revocation_kill_grace_s)
     return pb.GraceLimits(max_seconds=longest_s, revocation_seconds=revocation_s)
 
 
 def revocation_policy(c: Cluster) -> pb.KillPolicy:
-    """Return the policy with the longest grace period that a revoked task gets."""
+    """Return a kill policy with the maximum grace period for a preempted task."""
     policy = pb.KillPolicy()
     policy.grace_period.nanoseconds = int(c.options.revocation_kill_grace_s * 1e9)
     return policy
@@ -65,7 +65,7 @@ def send_kill(c: Cluster, task: Task, policy: pb.KillPolicy | None) -> None:
 
 
 def send_signal(c: Cluster, task: Task, name: str) -> None:
-    """Ask the agent to signal a task's program. Raises MesosPyError if it could not."""
+    """Ask the agent to signal a task's program. Raises MesosPyError if that is not possible."""
     agent, subject = c.agents.get(task.agent_id), f"task {task.task_id!r}"
     if task.state not in (TASK_RUNNING, TASK_KILLING):
         state = short_name(task.state)

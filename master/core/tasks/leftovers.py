@@ -1,7 +1,8 @@
-"""The tasks of removed frameworks, which are still in their grace period.
+"""Track the tasks of removed frameworks while the tasks are in their kill grace period.
 
-Such a task is listed as TASK_KILLING until its agent reports the exit. No scheduler is left to ask
-in a revocation, so the master itself shortens the grace period once other work is waiting.
+Such a task is listed as TASK_KILLING until its agent reports the exit. Normal preemption does not
+apply, because there is no scheduler to notify. Instead, the master shortens the grace period itself
+once other work is waiting.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _REMOVED: Final = pb.TaskStatus.REASON_FRAMEWORK_REMOVED
 
 
 def keep(c: Cluster, framework: Framework, task: Task, message: str, now: Now) -> None:
-    """List a running task of a framework that is being removed as TASK_KILLING."""
+    """Mark a removed framework's running task as TASK_KILLING, and track it until it exits."""
     c.leftovers.setdefault(task.agent_id, []).append((framework, task, message))
     c.agents[task.agent_id].tasks.discard((task.framework_id, task.task_id))
     task.state = TASK_KILLING
@@ -53,7 +54,7 @@ def end(
 
 
 def settle(c: Cluster, agent_id: str, now: Now, reported: pb.TaskStatus | None = None) -> None:
-    """End the records of an agent's leftover tasks that no longer hold resources."""
+    """Mark removed frameworks' tasks on an agent as killed once they hold no resources."""
     for entry in c.leftovers.pop(agent_id, ()):
         framework, task, message = entry
         if c.lingers(agent_id, task.framework_id, "task", task.task_id):
@@ -63,13 +64,13 @@ def settle(c: Cluster, agent_id: str, now: Now, reported: pb.TaskStatus | None =
 
 
 def watch(c: Cluster, agent_id: str, now: Now) -> None:
-    """Start to check whether other work waits for an agent's leftover tasks."""
+    """Schedule a check for whether to speed up the kills of removed frameworks' tasks."""
     if ("leftovers", agent_id) not in c.timers:
         c.timers.set(("leftovers", agent_id), now.monotonic_s + REVIEW_S)
 
 
 def review(c: Cluster, agent_id: str, now: Now) -> None:
-    """Shorten the grace period of an agent's leftover tasks if any work is waiting."""
+    """Shorten the grace period of removed frameworks' tasks on an agent if any work is waiting."""
     holders = [each for each in c.lingering_on(agent_id) if each.kind == "task"]
     if holders and c.allocator.waiting_since_s() > now.monotonic_s - _PATIENCE_S:
         watch(c, agent_id, now)

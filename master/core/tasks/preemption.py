@@ -1,7 +1,7 @@
-"""Attribute the end of a task to preemption, and count the work that is lost with it.
+"""Record which tasks end because of preemption, and count the work that they lose.
 
-The cause travels with the kill, so the agent reports and stores REASON_CONTAINER_PREEMPTED. The
-usage report reads that reason from the history.
+The kill command includes its cause, so the agent reports and stores REASON_CONTAINER_PREEMPTED. The
+usage report reads that reason from the task history.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def mark(c: Cluster, task: Task, reason: str) -> None:
-    """Make preemption the cause of any later kill of a task or of another member of its gang."""
+    """Mark a task and its gang, so that any later kill of them is reported as a preemption."""
     framework, is_marked = c.frameworks[task.framework_id], task.kill_cause is not None
     why = Disclosure.to(c, framework).text(reason)
     task.kill_cause = KillCause(pb.TaskStatus.REASON_CONTAINER_PREEMPTED, f"Preempted: {why}")
@@ -27,9 +27,10 @@ def mark(c: Cluster, task: Task, reason: str) -> None:
 
 
 def mark_if_revoked(c: Cluster, task: Task) -> None:
-    """Handle a scheduler's own kill, which is a preemption if a revocation names the task.
+    """Treat a scheduler's kill as a preemption if the task already has a preemption notice.
 
-    A task with a declared cost is exempt: a worker that leaves when asked has saved its work.
+    A task that declares a `revocation_cost` is exempt, because a worker that exits on request has
+    saved its work.
     """
     account = c.revocations.accounts.get(AccountKey(task.agent_id, task.framework_id, task.role))
     if account is None or task.revocation_cost is not None or task.unit.service:
@@ -41,7 +42,7 @@ def mark_if_revoked(c: Cluster, task: Task) -> None:
 
 
 def count_loss(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
-    """Add a task to the lost work if its terminal status says that it was preempted."""
+    """Add a preempted task's resource-seconds to the total of lost work."""
     labels = task.extras.labels if task.extras is not None else pb.Labels()
     if task.launched_wall_s and task.released_wall_s and loses_work(status, labels):
         ran_s = max(0.0, task.released_wall_s - task.launched_wall_s)

@@ -86,8 +86,8 @@ def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -
 def send_pause(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
     """Tell a scheduler that its task has been paused or resumed, or that the pause failed.
 
-    The update repeats the latest health and container status. It never overtakes the agent's own
-    TASK_RUNNING, which carries the pause too.
+    The update repeats the latest health and container status. Nothing is sent before the agent's
+    own TASK_RUNNING update, because that update will include the pause state.
     """
     if task.pause is None or not task.state == task.reported_state == TASK_RUNNING:
         return

@@ -52,11 +52,11 @@ def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
 
 
 def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo], starts_executor: bool) -> None:
-    """Tell a gate the time limit and the need of claimed tasks, which decide what they may take.
+    """Give a `ClaimGate` the tasks' time limit and `Need` name, which select usable bookings.
 
     A new executor holds its resources without a time limit, whatever the limits of its tasks.
     """
-    # Gates written for earlier releases lack these methods.
+    # A `ClaimGate` written for an older mesos-py release may lack these methods.
     if (limit := getattr(gate, "limit_duration", None)) is not None:
         limit(math.inf if starts_executor else max(map(time_limit_s, tasks)))
     if (serve_need := getattr(gate, "serve_need", None)) is not None:
@@ -96,9 +96,10 @@ def _victims(c: Cluster, agent_id: str) -> list[Resources]:
 
 
 def expected_free(c: Cluster, agent_id: str, free: Resources) -> Resources:
-    """Return what will be free once offers and victims are gone and older earmarks are served.
+    """Return what a new transaction could get on an agent once offers end and victims exit.
 
-    The agent's overdraft has yet to be deducted from the result.
+    Resources owed to earlier waiting transactions are deducted. The caller must still deduct any
+    CPU overcommitment (`Ledger.overdrawn`).
     """
     expected = free + c.ledger.offered(agent_id) + total(_victims(c, agent_id))
     for earmark in c.transactions.earmarks.get(agent_id, ()):
@@ -322,7 +323,7 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
 
 
 def _report_preemptors(c: Cluster, agent_id: str) -> None:
-    """Tell the allocator whose earmarks on an agent have victims."""
+    """Tell the allocator which frameworks' transactions are preempting tasks on an agent."""
     commits = (e.commit for e in c.transactions.earmarks.get(agent_id, ()) if e.revocations)
     claimants = {(each.framework_id, each.role) for each in commits}
     c.allocator.set_preempting(agent_id, claimants)

@@ -28,10 +28,12 @@ from mesos_py.v1.cell_pb2 import Claim, Commit, CommitResult, Rejection
 
 @dataclass(slots=True)
 class AgentClaims:
-    """The accepted claims of a commit on one agent.
+    """The accepted task launches (claims) of one transaction on one agent.
 
-    `waits` is true if they count on resources that are not free yet. `overdraft` has the CPUs that
-    must still be released before any become free, because a paused task has taken its CPUs back.
+    Attributes:
+        waits: Whether the tasks depend on resources that are not free yet.
+        overdraft: The CPUs by which a resumed task has overcommitted the agent. That many must be
+            released before any CPU becomes free.
     """
 
     plan: LaunchPlan
@@ -159,7 +161,7 @@ class Planner:
         return None
 
     def _may_find_more(self, claims: AgentClaims) -> bool:
-        """Return whether offers or victims could serve a claim that was denied free resources."""
+        """Return whether a refused task might fit by waiting for offers or by preempting."""
         agent = claims.plan.agent
         has_offers = bool(agent.offers) and not claims.waits
         return has_offers or (self._call.preempt and self._c.ledger.lent(agent.agent_id) > 0)
@@ -176,8 +178,8 @@ class Planner:
             self.gate.release(agent_id, tenant)
         wanted = needed
         if "cpus" in needed.scalars:
-            # CPUs freed by victims first repay the paused tasks' loans, so the claim must free that
-            # many more.
+            # Freed CPUs go first to paused tasks and to any overcommitment, so preempt enough to
+            # cover those CPUs too.
             wanted = needed + claims.overdraft + _cpus(self._c.ledger.lent(agent_id))
         if self._call.preempt and not available.contains(wanted):
             victims = self._choose_victims(claims, without(wanted, available))
@@ -219,7 +221,7 @@ class Planner:
             if tenant.precedence < self._call.precedence
             and tenant.resources.scalars
             and not tenant.short
-            # The CPUs of a paused task are free already, or in use by short work.
+            # Killing a paused task frees no CPUs, because they are already free or lent out.
             and tenant.paused_since_s is None
             and (tenant.framework_id, tenant.task_id) not in taken
         ]

@@ -23,7 +23,8 @@ _MAX_CONTENDED: Final = 1000
 _SKIP_REASONS: Final = {
     "limit": Rejection.LIMIT,
     "quota": Rejection.GUARANTEE,
-    # Not LIMIT: an agent of another group, or one with reclaimed units, may accept the claim.
+    # A refusal by the resource plan is not reported as LIMIT, because the task may still be
+    # accepted in another group, or on an agent with reclaimed resources.
     "plan": Rejection.GUARANTEE,
     "held": Rejection.GUARANTEE,
     "booked": Rejection.GUARANTEE,

@@ -1,8 +1,8 @@
-"""Let a claim create or grow the persistent volume that its task uses.
+"""Let a transaction create or grow the persistent volume that its task uses.
 
-Until the task launches, the claim stands for the disk from which the volume will be made. Quota,
-bookings and earmarks therefore need not know about the operations, and a rejected claim leaves no
-reservation behind.
+The volume operations are applied only when the task launches. Until then, the transaction simply
+asks for the disk from which the volume will be made. Quota, bookings and waiting transactions can
+thus ignore the operations, and a rejected launch leaves no reservation behind.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ from mesos_py.security.authorization.volumes import reserves_with_volume
 
 
 def needed_before(plan: LaunchPlan, valid: ValidTask, operations: Sequence[Operation]) -> Resources:
-    """Return what a claim takes from the free resources. Raises MesosPyError if it is malformed."""
+    """Return the resources that a task requires before its volume operations are applied.
+
+    Raises MesosPyError if the operations are malformed.
+    """
     *first, last = operations
     is_volume = last.type in (Operation.CREATE, Operation.GROW_VOLUME)
     if not is_volume or [each.type for each in first] not in ([], [Operation.RESERVE]):
@@ -39,7 +42,7 @@ def needed_before(plan: LaunchPlan, valid: ValidTask, operations: Sequence[Opera
 
 
 def refusal(c: Cluster, plan: LaunchPlan, valid: ValidTask) -> str:
-    """Return why a claim's operations cannot be applied even with free resources, or ""."""
+    """Return why a task's volume operations would fail even with enough free resources, or ""."""
     trial = LaunchPlan(plan.framework, plan.agent, plan.role, valid.needed)
     trial.total = plan.total
     try:
@@ -50,7 +53,7 @@ def refusal(c: Cluster, plan: LaunchPlan, valid: ValidTask) -> str:
 
 
 def include(c: Cluster, plan: LaunchPlan, valid: ValidTask) -> None:
-    """Add a claim's operations and its task to a plan. Raises MesosPyError."""
+    """Add a task and its volume operations to a `LaunchPlan`. Raises MesosPyError."""
     if valid.operations:
         _add_operations(c, plan, valid.operations)
         valid = ValidTask(valid.info, valid.task, valid.executor, valid.task.resources)

@@ -79,7 +79,7 @@ def acknowledge(c: Cluster, framework: Framework) -> None:
 
 
 def queue_outlooks(c: Cluster) -> None:
-    """Queue the outlooks that have changed. Called after each allocation cycle."""
+    """Queue each shared-state scheduler's `Outlook` if the last allocation cycle changed it."""
     if c.transactions.watchers:
         outlooks = c.allocator.outlooks()
         for framework_id, watcher in c.transactions.watchers.items():
@@ -114,28 +114,28 @@ def send_updates(c: Cluster, now: Now) -> None:
         if not (watcher.wants_page or (periodic and watcher.wants_update)):
             continue
         framework = c.frameworks[framework_id]
-        # The framework's roles may have changed.
+        # Authorize the watch again, because the framework's roles may have changed.
         if _is_still_allowed(c, framework, now):
             _send_update(c, framework, watcher, encoded, now)
 
 
 def reauthorize(c: Cluster, now: Now) -> None:
-    """End the watches that the ACLs no longer allow."""
+    """End the cell state subscriptions that the ACLs no longer allow."""
     for framework_id in list(c.transactions.watchers):
         _is_still_allowed(c, c.frameworks[framework_id], now)
 
 
 def _authorize(c: Cluster, framework: Framework) -> None:
     authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
-    # Refuse the watch for a withdrawn role, so that jobs wait with this reason instead of failing
-    # their launches.
+    # If a job's owner may no longer use its role, refuse the watch. The job then waits and shows
+    # this reason, instead of failing every launch.
     for role in framework.withdrawn_roles if framework.caller.is_job else ():
         if (refusal := role_refusal(c, framework.caller, role)) is not None:
             raise refusal
 
 
 def _is_still_allowed(c: Cluster, framework: Framework, now: Now) -> bool:
-    """Return whether the framework may watch, and end its watch otherwise."""
+    """Return whether the framework may still watch the cell state. If not, end its watch."""
     try:
         _authorize(c, framework)
     except MesosPyError as error:
@@ -266,7 +266,8 @@ def attach_rows(
         present = [each for each in agent_ids if each in watcher.known and c.ledger.has(each)]
         _add_rows(c, framework, watcher, present, result.rows)
         if result.launched and present and watcher.outlook.ready:
-            # The launch may have used these bookings up. The next cycle restores those that remain.
+            # Stop advertising the bookings on these agents, which the launch may have used up. The
+            # next allocation cycle advertises any that remain.
             watcher.set_outlook(_without_bookings(watcher.outlook, set(present)))
             _add_outlook(watcher, result.rows)
 
@@ -281,7 +282,7 @@ def _without_bookings(outlook: Outlook, agent_ids: Container[str]) -> Outlook:
 
 
 def _viewer(framework: Framework, watcher: Watcher) -> str | None:
-    """Return the framework's ID if its rows must be filtered, and otherwise None."""
+    """Return the framework's ID if ACLs hide part of the cell state from it, or else None."""
     may_all = framework.caller.may_all
     sees_tasks = not watcher.tasks or may_all(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
     return None if sees_tasks and may_all(Action.VIEW_ROLES) else framework.framework_id

@@ -46,7 +46,8 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
     """
     framework_id = info.id.value
     if not caller.is_job and JOB_FRAMEWORK.fullmatch(framework_id) and any(c.registry.keys(JOBS)):
-        # A takeover would leave tasks that `job stop` cannot reach.
+        # If another scheduler took over a job's framework ID, `job stop` could no longer kill the
+        # job's tasks.
         raise caller.denied(
             Action.REGISTER_FRAMEWORKS, framework_id, "this ID is reserved for the job scheduler"
         )
@@ -74,7 +75,7 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
 
 
 def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
-    """Reject a new framework that would appear in another tenant's listings.
+    """Reject a new framework whose `info.user` would put it in another tenant's listings.
 
     Any other `info.user` is accepted, because a framework that sets each task's user never runs
     anything as `info.user`.

@@ -55,8 +55,8 @@ def check_task(
     A task `in_group` may have both a command and an executor. Returns the task's ID, its resources,
     the user of its command, and whether it has only a name, IDs, resources and a command.
     """
-    # One call finds the set fields; testing each optional field costs more.
-    # Keeping them also spares protobuf from wrapping each submessage again.
+    # One `ListFields` call is faster than testing each optional field. Holding the result also
+    # keeps protobuf from creating a new Python wrapper at each access to a submessage.
     fields = dict(task.ListFields())
     basic = _BASIC_FIELDS.issuperset(fields)
     task_id = check_id("task_id", task.task_id.value)
@@ -87,7 +87,10 @@ def check_task(
 
 
 def check_chargeable(container: Resources, role: str, policies: Mapping[str, RolePolicy]) -> None:
-    """Raise InvalidValue if a new container would get more than a role's limit counts."""
+    """Raise InvalidValue if a container requests less than the minimum of a limited resource.
+
+    Every container may use `MINIMUM`, so smaller requests would let a role exceed its limit.
+    """
     for name, least in MINIMUM.scalars.items():
         if (asked := container.plain.scalars.get(name, 0)) >= least:
             continue
@@ -101,7 +104,7 @@ def check_chargeable(container: Resources, role: str, policies: Mapping[str, Rol
 
 
 def _refuse_rounded_away(field: str, messages: Sequence[pb.Resource]) -> None:
-    """Raise InvalidValue if a container asks for CPUs or memory but would get none."""
+    """Raise InvalidValue if a positive request for CPUs or memory rounds down to zero."""
     for name in ("cpus", "mem"):
         amounts = [each.scalar.value for each in messages if each.name == name]
         if (largest := max(amounts, default=0)) > 0:
@@ -184,7 +187,7 @@ def _check_command(field: str, owner: pb.TaskInfo | pb.ExecutorInfo | pb.TaskPro
     value, user, arguments = command.value, command.user, command.arguments[:]
     if not value:
         is_shell = command.shell or not command.HasField("shell")
-        # An image may supply the whole command.
+        # A non-shell command may be empty if the container image's entrypoint can supply it.
         if is_shell or not (arguments or _names_image(owner)):
             raise InvalidValue(f"{field}.value", value, "must not be empty")
     for text in (value, user, *arguments):

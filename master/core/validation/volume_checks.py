@@ -115,7 +115,10 @@ def resolve_executor_volumes(
 
 
 def _check_mounts(field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo) -> None:
-    """Reject absolute or read-only mounts without an image, where a volume is a symlink."""
+    """Reject absolute or read-only volume mounts for a container without an image.
+
+    Without an image, a volume is only a symlink in the sandbox, which can be neither.
+    """
     if has_image(container):
         return
     for message in messages:

@@ -1,1 +1,1 @@
-"""The transport of the Marathon API, whose adapter runs in the job scheduler."""
+"""The HTTP side of the Marathon API. The job scheduler translates the requests into jobs."""

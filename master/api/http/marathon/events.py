@@ -19,12 +19,16 @@ from mesos_py.v1.jobs_pb2 import Request
 
 MAX_STREAMS: Final = 1000
 KEEP_ALIVE_S: Final = 10.0
-# An empty line is safer than a comment for clients that parse the stream themselves.
+# Keep-alives are empty lines instead of SSE comments, which a client with its own parser may not
+# expect.
 _KEEP_ALIVE: Final = b"\r\n"
 
 
 class EventStreams:
-    """The open event streams. Each holds one batch, and the scheduler buffers the rest."""
+    """The open /v2/events streams.
+
+    Each stream holds one batch of events in memory. The job scheduler buffers the later events.
+    """
 
     def __init__(self, memory: Budget) -> None:
         self._memory = memory
@@ -33,7 +37,7 @@ class EventStreams:
     async def serve(
         self, jobs: JobHost, request: web.Request, poll: Request, headers: dict[str, str]
     ) -> web.StreamResponse:
-        """Stream events until a poll fails, as it does when the leadership ends."""
+        """Stream events until polling the job scheduler fails, for example after a failover."""
         frames = await _next_frames(jobs, request, poll)
         response = web.StreamResponse(headers=headers)
         response.content_type, response.charset = "text/event-stream", "utf-8"
@@ -54,7 +58,10 @@ class EventStreams:
 
 
 async def _wait_for_frames(jobs: JobHost, request: web.Request, poll: Request) -> bytes:
-    """Wait for a non-empty batch. The timing of empty ones would reveal other tenants' events."""
+    """Wait for a non-empty batch of events.
+
+    Empty batches are not sent on, because their timing would reveal other tenants' activity.
+    """
     while not (frames := await _next_frames(jobs, request, poll)):
         pass
     return frames

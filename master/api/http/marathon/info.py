@@ -1,4 +1,4 @@
-"""The reply to GET /v2/info. It has only Marathon's keys, because clients fail on others."""
+"""The reply to GET /v2/info. It adds no keys of its own, because clients fail on unknown keys."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from mesos_py.base.address import Address
 from mesos_py.version import VERSION
 
-# Clients compare this numerically to choose the format of apps.
+# Marathon clients compare this version numerically to choose their format for app definitions.
 MARATHON_VERSION: Final = "1.11.0"
 
 

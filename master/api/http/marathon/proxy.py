@@ -31,16 +31,17 @@ _TIMEOUT: Final = aiohttp.ClientTimeout(connect=10.0, sock_read=ROUND_TIMEOUT_S 
 
 
 class LeaderProxy:
-    """Both ends of the hop: `forward` runs on the standby, and `identify` on the leader."""
+    """The standby-to-leader proxy. `forward` runs on the standby, and `identify` on the leader."""
 
     def __init__(self, guard: Guard, leader_state: LeaderState) -> None:
         self._guard = guard
         self._leader_state = leader_state
 
     def identify(self, request: web.Request, realm: Realm | None) -> Caller:
-        """Return the client of a request, never the standby that proxied it.
+        """Authenticate the original client of a request, not the standby that proxied it.
 
-        Raises Unauthenticated, or a redirect if the client must present its certificate itself.
+        Raises Unauthenticated. If a client certificate was forwarded by a peer that is not a
+        trusted master, raises a redirect so that the client presents the certificate directly.
         """
         headers, guard = request.headers, self._guard
         header, peer = headers.get("Authorization"), request.remote or ""
@@ -57,11 +58,18 @@ class LeaderProxy:
         return guard.caller(realm, header, None, peer)
 
     def connection_of(self, request: web.Request) -> Caller:
-        """Return the direct peer as an anonymous caller. Raises Unauthenticated if revoked."""
+        """Return the direct peer, such as a standby, as an anonymous caller.
+
+        Raises Unauthenticated if the peer's certificate is revoked.
+        """
         return self._guard.caller(None, None, peer_chain(request.transport), request.remote or "")
 
     def _is_master(self, chain: bytes | None) -> bool:
-        """Return whether a certificate has this master's principal, which agents do not share."""
+        """Return whether a certificate belongs to a master, by comparing its principal with ours.
+
+        The result is false if that principal may register agents, because the peer could then be an
+        agent.
+        """
         if self._guard.tls is None or chain is None:
             return False
         from mesos_py.security.tls.certificates import principal_of
@@ -75,12 +83,13 @@ class LeaderProxy:
     async def forward(
         self, request: web.Request, body: bytes, leader: Address
     ) -> web.StreamResponse:
-        """Relay the leader's response for as long as it leads. Raises Unavailable."""
+        """Relay a request to the leader and stream back the response. Raises Unavailable."""
         if VIA in request.headers:
             raise Unavailable("the request was proxied to a master that is not the leader")
         response = web.StreamResponse()
         relay = asyncio.create_task(self._relay(request, body, leader, response))
-        # A leader that hangs or loses its network closes no connections.
+        # Also watch for a leader change. A hung or partitioned leader does not close the
+        # connection, so the relay would keep waiting.
         deposed = asyncio.create_task(self._leader_state.wait_until_deposed(leader))
         try:
             await asyncio.wait([relay, deposed], return_when=asyncio.FIRST_COMPLETED)
@@ -107,10 +116,11 @@ class LeaderProxy:
         headers[_CLIENT_ADDRESS] = request.remote or ""
         if chain := peer_chain(request.transport):
             headers[_CLIENT_CHAIN] = quote(chain)
-        # Pass the path on unchanged. Normalizing ".." could lead to a route that accepts the
-        # standby's certificate as a login.
+        # Forward the path unchanged. Normalizing ".." could lead to another route, which would
+        # authenticate the request with the standby's own certificate.
         url = URL(f"{identity.scheme}://{leader}{request.rel_url.raw_path_qs}", encoded=True)
-        # Each request has its own connection, so clients share nothing and renewals take effect.
+        # Use a new connection per request, so that clients never share a connection and renewed
+        # certificates take effect.
         connector = Connector(ssl=identity.ssl_context() or True)
         async with (
             aiohttp.ClientSession(
@@ -131,7 +141,7 @@ class LeaderProxy:
 
 
 def resolve_location(request: web.Request, response: web.StreamResponse) -> None:
-    """Make a Location header absolute, on the master that the client addressed."""
+    """Make a Location header absolute, using the host name to which the client connected."""
     if (location := response.headers.get("Location")) and VIA not in request.headers:
         host = quote(request.host, safe=":[]", errors="replace")
         authority = "" if location.startswith("//") else f"//{host}"

@@ -22,7 +22,7 @@ MAX_STALL_S: Final = 30.0
 
 
 class Budget:
-    """A limit that open requests share.
+    """A limit on the total amount of a resource, such as memory, that open requests hold.
 
     When the limit is exceeded, the principal that holds the most loses its oldest connection.
     Refusing new requests instead would let one principal lock out the others.
@@ -36,7 +36,7 @@ class Budget:
 
     @contextlib.contextmanager
     def hold(self, request: web.Request, amount: int) -> Iterator[None]:
-        """Charge `amount` to a request. A single request may exceed the limit."""
+        """Count `amount` against the limit within the context. A lone request may exceed it."""
         key, principal = object(), caller_of(request).principal
         self._held[key] = (request, principal, amount)
         self._totals[principal] += amount
@@ -56,7 +56,7 @@ class Budget:
 
 
 def disconnect(request: web.Request, reason: str) -> None:
-    """Abort the connection, so that the client cannot take a partial reply for a complete one."""
+    """Abort the connection, so that the client cannot mistake a partial reply for a whole one."""
     log.warning("reply aborted", peer=caller_of(request).peer, reason=reason)
     cutter(request)()
 
@@ -65,7 +65,7 @@ def disconnect(request: web.Request, reason: str) -> None:
 async def sending(
     request: web.Request, response: web.StreamResponse
 ) -> AsyncIterator[Callable[[bytes], Awaitable[None]]]:
-    """Send the headers and yield a write function. Leave the block if the client stalls."""
+    """Send the headers and yield a write function. A stalled client ends the `with` block."""
 
     async def write(data: bytes) -> None:
         if request.method == "HEAD":
@@ -73,7 +73,8 @@ async def sending(
         for start in range(0, len(data), CHUNK_BYTES):
             async with asyncio.timeout(MAX_STALL_S):
                 await response.write(data[start : start + CHUNK_BYTES])
-            # Writes to a fast reader never block, and would starve the event loop.
+            # Yield to the event loop. Writes to a fast reader never block, and would starve other
+            # tasks.
             await asyncio.sleep(0)
 
     await response.prepare(request)

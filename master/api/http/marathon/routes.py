@@ -47,7 +47,8 @@ class MarathonApi:
         """Register the routes."""
         read, write = realm_for(self._guard, "GET"), realm_for(self._guard, "POST")
         required = Access(read, write_realm=write, identify=self._proxy.identify)
-        # Traefik and other go-marathon clients add the prefix when they log in with a token.
+        # Traefik and other go-marathon clients prepend "/marathon" when they authenticate with a
+        # token.
         for prefix in ("", "/marathon"):
             routes.add(f"{prefix}/v2", self._answer, access=required, refuse=self._refuse)
             routes.add(f"{prefix}/ping", self._ping, exact=True, access=PUBLIC, refuse=self._refuse)
@@ -80,7 +81,8 @@ class MarathonApi:
     async def _stream(
         self, jobs: JobHost, request: web.Request, poll: Request
     ) -> web.StreamResponse:
-        # The server watches the client's login, but a standby's certificate can be revoked too.
+        # Also close the stream if the proxying standby's certificate is revoked. The HTTP server
+        # watches only the original client's credentials.
         untrack = self._guard.track(self._proxy.connection_of(request), lambda _: cutter(request)())
         try:
             return await self._events.serve(jobs, request, poll, self._headers())
@@ -93,7 +95,8 @@ class MarathonApi:
         reply = await jobs.forward(caller_of(request), forwarded)
         headers = {"Content-Type": "application/json", **self._headers(), **reply.headers}
         response, body = web.StreamResponse(status=reply.status, headers=headers), reply.body
-        # Drop the reply, which would keep the job scheduler's whole round of output in memory.
+        # Release `reply` before the slow write. It is part of a larger batch from the job
+        # scheduler, and would keep that whole batch in memory.
         del reply
         response.content_length = len(body)
         resolve_location(request, response)
