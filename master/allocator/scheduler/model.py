@@ -89,6 +89,7 @@ class Model:
         self._agents = agents
         self._sites: dict[str, Site] = {}
         self._futures: list[Booking] = []
+        self._placed: dict[Wait, list[Booking]] = {}
         self._undo: list[Callable[[], object]] = []
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
@@ -248,6 +249,9 @@ class Model:
             return ""
         # Resources that only change hands take nothing from a guarantee that is short already.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
+        if wait.paid and not wait.need.gang and len(self._placed.get(wait, ())) >= wait.paid:
+            # Nothing was preempted for this task, so it must not bring back the earlier deficit.
+            deficit = least(deficit, self.deficit) if coming else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
 
@@ -312,7 +316,7 @@ class Model:
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept)
         booking.is_backfill, booking.is_borrowing = is_backfill or is_borrowing, is_borrowing
-        for bookings in (self.bookings, site.placed):
+        for bookings in (self.bookings, site.placed, self._placed.setdefault(wait, [])):
             bookings.append(booking)
             self._undo.append(bookings.pop)
         return booking

@@ -186,6 +186,12 @@ class Campaign:
         staying = [task for name, task in h.tasks.items() if name not in going]
         uses = [(t.role, t.agent_id, t.resources.scalars["cpus"]) for t in staying]
         uses += [(b.owner.role, b.agent_id, b.count * b.wait.size["cpus"]) for b in bookings]
+        # What is set aside for a later start is no headroom either.
+        uses += [
+            (b.owner.role, b.agent_id, max(b.kept.get("cpus", 0), b.charged.get("cpus", 0)))
+            for b in h.bookings()
+            if b.state == State.FUTURE
+        ]
         free = sum(agent.total.scalars["cpus"] for agent in h.agents.values() if agent.active)
         free -= sum(cpus for _, agent_id, cpus in uses if h.agents[agent_id].active)
         unused = POLICIES["t"].guarantee["cpus"] - sum(n for role, _, n in uses if role == "t")
@@ -306,6 +312,11 @@ class Campaign:
 @given(seed=st.integers(0, 2**32), victims=st.sampled_from(sorted(VICTIM_POLICIES)))
 def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, victims):
     Campaign(seed, victims).go(200)
+
+
+@pytest.mark.long
+def test_only_the_tasks_that_had_victims_may_use_the_headroom_of_a_guarantee():
+    Campaign(13).go(2000)
 
 
 @pytest.mark.long
