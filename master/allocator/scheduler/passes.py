@@ -305,6 +305,8 @@ class Pass:
         # The flag is for a unit that is blocked or has victims, not for one that has free room.
         verdict.is_entitled &= bool(verdict.victims)
         is_chance = self._policy.ranking.by_chance and not is_entitled
+        # `_confirm` may have used this task's free room, and left it the room of the victims.
+        is_firm |= bool(wait.paid) and is_entitled and not wait.is_guess
         self._record(wait, model.bookings[first:], is_firm=is_firm, is_chance=is_chance)
         return placed
 

@@ -358,6 +358,8 @@ def roles_policies(rng):
 @example(seed=3663, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # A later booking that waits for quota must not use up the quota of the ready one.
 @example(seed=269, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+# One task fits on free resources, and the other one needs a victim.
+@example(seed=113, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # Booked resources are not added to the offer for short tasks.
 @example(seed=1, make=DrfAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
 # The held resources are all that is left for long tasks.
