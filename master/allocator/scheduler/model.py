@@ -91,6 +91,7 @@ class Model:
         self._agents = agents
         self._sites: dict[str, Site] = {}
         self._futures: list[Booking] = []
+        self._placed: dict[Wait, list[Booking]] = {}
         self._undo: list[Callable[[], object]] = []
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
@@ -262,6 +263,9 @@ class Model:
         # Too few resources may already be free to cover the unmet guarantees. Tolerate that deficit
         # for a preemption, which only moves resources between frameworks.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
+        if wait.paid and not wait.need.gang and len(self._placed.get(wait, ())) >= wait.paid:
+            # Nothing was preempted for this task, so it must not bring back the earlier deficit.
+            deficit = least(deficit, self.deficit) if coming else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
 
@@ -331,7 +335,7 @@ class Model:
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept)
         booking.is_backfill, booking.is_borrowing = is_backfill or is_borrowing, is_borrowing
-        for bookings in (self.bookings, site.placed):
+        for bookings in (self.bookings, site.placed, self._placed.setdefault(wait, [])):
             bookings.append(booking)
             self._undo.append(bookings.pop)
         return booking

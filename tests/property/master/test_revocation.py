@@ -186,6 +186,12 @@ class Campaign:
         staying = [task for name, task in h.tasks.items() if name not in going]
         uses = [(t.role, t.agent_id, t.resources.scalars["cpus"]) for t in staying]
         uses += [(b.owner.role, b.agent_id, b.count * b.wait.size["cpus"]) for b in bookings]
+        # What is set aside for a later start is no headroom either.
+        uses += [
+            (b.owner.role, b.agent_id, max(b.kept.get("cpus", 0), b.charged.get("cpus", 0)))
+            for b in h.bookings()
+            if b.state == State.FUTURE
+        ]
         free = sum(agent.total.scalars["cpus"] for agent in h.agents.values() if agent.active)
         free -= sum(cpus for _, agent_id, cpus in uses if h.agents[agent_id].active)
         unused = POLICIES["t"].guarantee["cpus"] - sum(n for role, _, n in uses if role == "t")
@@ -309,6 +315,11 @@ def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, v
 
 
 @pytest.mark.long
+def test_only_the_tasks_that_had_victims_may_use_the_headroom_of_a_guarantee():
+    Campaign(13).go(2000)
+
+
+@pytest.mark.long
 @pytest.mark.extended
 def test_long_random_run_keeps_the_revocation_invariants():
     steps = 1000 * settings().max_examples  # 100,000 in the full profile
@@ -347,6 +358,8 @@ def roles_policies(rng):
 @example(seed=3663, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # A later booking that waits for quota must not use up the quota of the ready one.
 @example(seed=269, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+# One task fits on free resources, and the other one needs a victim.
+@example(seed=113, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # Booked resources are not added to the offer for short tasks.
 @example(seed=1, make=DrfAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
 # The held resources are all that is left for long tasks.
