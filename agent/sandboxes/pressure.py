@@ -46,10 +46,11 @@ class Ledger:
 
     Args:
         completed: The sandboxes of completed containers.
-        running: The disk usage of running containers.
+        running: The disk usage of running containers above their `disk` allocations.
         allowance: The space per tenant in which its newest sandboxes are kept as long as possible.
         unknown: Usage that has not been measured yet, and could belong to any tenant.
-        kept: Images and volumes, which count toward the loads but are never removed.
+        kept: Images and volumes, which count toward the loads. The ledger never chooses them for
+            removal.
 
     Attributes:
         surplus: The completed sandboxes that do not fit in their tenant's allowance.

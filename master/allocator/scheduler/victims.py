@@ -139,8 +139,8 @@ class Search:
         self._sites = sites
         best = self._attempt(sites, count, [])
         if self._has_left_room and self._claim.may_take(self._seen):
-            # The first attempt left the resources of exiting tasks to other work. These tasks have
-            # the right to preempt, so retry and let them use those resources instead.
+            # The first attempt left the resources of exiting tasks to other work. The waiting tasks
+            # have the right to preempt, so retry and let them use those resources instead.
             model.undo(mark)
             self._causes = list(self._seen)
             best = self._attempt(sites, count, [])
