@@ -186,7 +186,7 @@ class Campaign:
         staying = [task for name, task in h.tasks.items() if name not in going]
         uses = [(t.role, t.agent_id, t.resources.scalars["cpus"]) for t in staying]
         uses += [(b.owner.role, b.agent_id, b.count * b.wait.size["cpus"]) for b in bookings]
-        # What is set aside for a later start is no headroom either.
+        # Resources that are booked for a later start do not count as headroom either.
         uses += [
             (b.owner.role, b.agent_id, max(b.kept.get("cpus", 0), b.charged.get("cpus", 0)))
             for b in h.bookings()
