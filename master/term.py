@@ -135,9 +135,9 @@ class Term:
         self.shell.rearm()
 
     def check_registry(self) -> None:
-        """Compare a durable registry with the local position file, to detect lost data.
+        """Detect lost registry data, by comparing the registry with its last recorded progress.
 
-        Call this once, before serving requests.
+        That progress is stored locally in `position_file`. Call this once, before serving requests.
         """
         c = self.shell.core.cluster
         if c.options.durable:

@@ -263,8 +263,8 @@ class PastUsage:
     The master sends this event periodically, and only with `--usage-half-life`.
 
     Attributes:
-        by_owner: By role and `FrameworkRow.user`, the exponentially weighted mean of the scalars
-            that tasks held, in thousandths. Each event replaces the previous values.
+        by_owner: Maps (role, user) to the exponentially weighted mean of the scalar resources that
+            the user's tasks held, in thousandths. Each event replaces the previous values.
     """
 
     by_owner: Mapping[tuple[str, str], Mapping[str, int]]
@@ -288,7 +288,7 @@ Event: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class Tenant:
-    """A running task that is a candidate for revocation.
+    """A running task that is a candidate for revocation. Also used to describe offers.
 
     Attributes:
         resources: Resources released when the task ends, excluding those of its executor.
@@ -417,9 +417,10 @@ class ClusterView(Protocol):
 class Grant:
     """A decision to offer resources on one agent to a framework.
 
-    If `max_task_s` is set, the resources are only for tasks that run at most that many seconds.
-    With `backfill`, the resources are set aside for larger work that starts later. Otherwise they
-    come from the part of the agent that is set aside for short tasks.
+    Attributes:
+        max_task_s: If set, the resources are only for tasks that run at most this many seconds.
+        backfill: The reason for `max_task_s`. If true, the resources are set aside for larger work
+            that starts later. If false, they are the agent's share for short tasks.
     """
 
     framework_id: str
@@ -634,9 +635,9 @@ class ClaimGate(Protocol):
         return
 
     def serve_need(self, name: str) -> None:
-        """Name the `Need` that later `check` calls serve, or "" if unknown.
+        """Set the name of the `Need` to which the tasks in later `check` calls belong.
 
-        Optional to implement.
+        The name is "" if it is unknown. Implementing this method is optional.
         """
         return
 
@@ -762,10 +763,10 @@ class Allocator(ABC):
         return {}
 
     def waiting_since_s(self) -> float:
-        """Return the time since which work has been waiting for resources, or infinity if none is.
+        """Return the time since which tasks have been waiting for resources, or infinity.
 
-        While work waits, the master shortens the grace period of the tasks of removed frameworks.
-        With the default result of minus infinity, the master always shortens it.
+        If tasks are waiting, the master kills a removed framework's tasks with a shorter grace
+        period. The default result, minus infinity, makes the master always use the shorter period.
         """
         return -math.inf
 
@@ -795,9 +796,10 @@ class Allocator(ABC):
         return ()
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
-        """Explain what is set aside or revoked for a framework's waiting tasks (default: empty).
+        """Describe how the allocator is making room for a framework's waiting tasks.
 
-        If nothing is, give the reason. Must not change state.
+        The messages list the resources that are set aside or being revoked, or say why there are
+        none. The default result is empty. This method must not change state.
         """
         return []
 

@@ -26,9 +26,9 @@ REGION: Final = "region"
 ZONE: Final = "zone"
 MAX_PATTERN_CHARS: Final = 1000
 
-# Synthetic attributes, one for each image runtime that an agent lacks. A scheduler requires the
-# attribute to be absent, which also works with older agents and masters that never set it. The
-# colon prevents a collision with real attribute names.
+# The names of synthetic attributes that mark an agent as lacking an image runtime. A scheduler that
+# needs the runtime asks for agents without the attribute. This constraint also accepts older
+# agents, and works with older masters. Real attribute names cannot contain a colon.
 _LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 _PSEUDO: Final = {

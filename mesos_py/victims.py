@@ -28,7 +28,8 @@ class Victim:
         tenant: The task.
         ran_s: Seconds since launch, or infinity if unknown.
         share: The largest fraction of any resource of the cluster that the task holds.
-        over: The cluster fraction by which the task's user exceeds its fair share, with this task.
+        over: How far the task's user is above its fair share, as a fraction of the cluster. The
+            user's usage includes this task.
     """
 
     tenant: Tenant

@@ -1,4 +1,4 @@
-"""Lengthen the CPU time slice of a process, and so of the processes that it starts afterwards.
+"""Lengthen the CPU time slice of a process. Its future child processes inherit the slice.
 
     python tools/time_slice.py PID MILLISECONDS
 

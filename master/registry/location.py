@@ -26,8 +26,8 @@ log = logs.get("master.registry")
 # A file that exists once the master has run with --zk. Only operators read its content.
 MARKER: Final = "registry-in-zookeeper"
 MOVED: Final = f"{sqlite.NAME}.moved"
-# A SQLite registry that has not changed for this long may be obsolete. The age is checked because
-# older releases switched to ZooKeeper without writing the MARKER file.
+# A SQLite registry this old is not migrated if ZooKeeper already has agents. An older release may
+# have switched to ZooKeeper long ago, without writing the MARKER file.
 ABANDONED_S: Final = 7 * 86400.0
 RETRY_S: Final = 1.0
 
@@ -88,7 +88,7 @@ class Location:
         except (InvalidValue, OSError) as error:
             return f"it cannot be read ({error})"
         reason = await self._move(local, open_storage) if local.records else ""
-        # Do not alert if the file has no user data or agents, only the cluster's identity.
+        # A file that is left behind is worth reporting only if it has user data or agents.
         return reason if local.user_data() or local.names(AGENT) else ""
 
     async def _move(self, local: Snapshot, open_storage: Callable[[], ZooKeeperStorage]) -> str:

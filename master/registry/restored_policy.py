@@ -44,8 +44,9 @@ def policy_after_restore(current_record: bytes, backup_record: bytes) -> bytes:
 
 
 def _is_covered(old: RevocationList, lists: Iterable[RevocationList]) -> bool:
-    # External CAs drop expired entries, so any newer CRL supersedes `old`. A CRL from mesos-py's
-    # own CA must also contain the old entries, because two copies of the CA may have diverged.
+    # Any newer revocation list (CRL) of an external CA supersedes `old`, because such CAs drop
+    # expired entries. A mesos-py CA's list must also contain all old entries. Otherwise it comes
+    # from a diverged copy of the security directory.
     return any(
         each.issuer == old.issuer
         and each.order >= old.order

@@ -80,7 +80,7 @@ def _without_staging(records: Mapping[str, bytes]) -> dict[str, bytes]:
 
 
 class SettledStorage(Storage):
-    """A backend whose `claim` never returns a half-restored registry."""
+    """A storage wrapper that finishes or discards an interrupted restore during `claim`."""
 
     def __init__(self, backend: Storage) -> None:
         self._backend = backend

@@ -208,8 +208,8 @@ class _File:
 
     def claim(self, at_least: int) -> Claimed:
         with self._translate_errors():
-            # A WAL records the database's last two random stamps; see wal.py. Replace both, so that
-            # the WAL matches no copy of the database from before this leader term.
+            # Restart the WAL twice, because a WAL is accepted for a database file with either of
+            # its two stamps (see wal.py). No earlier backup of the file then matches the WAL.
             wal.restart(self._db)
             wal.restart(self._db)
         with self._translate_errors(), self._transaction():

@@ -1,11 +1,12 @@
 """Detect a SQLite write-ahead log (WAL) that belongs to a different database file.
 
 SQLite replays any WAL that it finds, even over a file that an operator has copied back from a
-backup. The first transaction of each WAL therefore replaces a random stamp in the database, and
-records the previous stamp beside it. A database file with neither stamp does not belong to the WAL.
+backup. To detect this case, the database stores a random value, the stamp. The first transaction of
+each WAL writes a new stamp next to the previous stamp. If a database file has neither stamp, the
+WAL was written for another file.
 
-The stamps are searched in the raw files, because opening the database would replay the WAL. Older
-releases ignore the table, and their unstamped WALs are trusted.
+This module searches the raw files for stamps, because opening the database would replay the WAL.
+Older releases write no stamps, and a WAL without stamps is trusted.
 """
 
 from __future__ import annotations
@@ -85,8 +86,8 @@ def restart(db: sqlite3.Connection) -> None:
         db.execute(f"PRAGMA busy_timeout = {timeout_ms}")
     if not busy:
         row = db.execute("SELECT stamps FROM wal_stamps").fetchone()
-        # A database's first stamped WAL has no previous stamp to verify. "none" does not match
-        # `_STAMPS`, so that WAL is trusted.
+        # The first time, there is no previous stamp to compare with the database file. Write
+        # "none", which `_STAMPS` does not match, so that `is_foreign` accepts this WAL.
         previous = row[0].rpartition(":")[2] if row else "none"
         stamps = f"wal-stamps:{previous}:{os.urandom(16).hex()}"
         db.execute("INSERT OR REPLACE INTO wal_stamps VALUES (1, ?)", (stamps,))

@@ -192,9 +192,9 @@ class ZooKeeperStorage(Storage):
         return await asyncio.to_thread(buckets.keys_under, nodes, prefix)
 
     async def peek_claim(self) -> bytes | None:
-        """Return the token that the latest `claim` stored, or None if there is no registry.
+        """Return the token of the latest process that claimed the registry for writing.
 
-        Raises MesosPyError.
+        Returns None if there is no registry. Raises MesosPyError.
         """
         with suppress(NotFound):
             async with self._with_timeout():

@@ -223,9 +223,9 @@ class VirtualFramework:
             self.use_transactions()
 
     def use_transactions(self) -> None:
-        """Watch the cell state, so that the master counts the framework's demand without offers.
+        """Send WATCH_CELL, so that the master considers this framework's demand without offers.
 
-        The framework keeps a copy of the cell state only if it was created with `watch`.
+        The resulting cell state updates are stored only if the framework was created with `watch`.
         """
         self._send(Call(type=Call.WATCH_CELL, watch_cell=Watch()))
 

@@ -30,8 +30,8 @@ class UploadFile:
     path: Path | None = None
     hash: hashlib._Hash = field(default_factory=hashlib.sha256)
     leased_until_s: float = 0.0
-    # Set while the upload is pinned, which means protected from deletion because a job may need it.
-    # Only a registry read after this time can show that no job does.
+    # If not None, the upload is protected from deletion because a job may need it. The protection
+    # ends when the registry, read after this time, shows that no job uses the upload.
     pinned_until_s: float | None = None
 
     @classmethod
@@ -40,7 +40,10 @@ class UploadFile:
 
     @classmethod
     def load(cls, path: Path) -> UploadFile:
-        """Load a durable upload from disk, protected from deletion until the registry is read."""
+        """Load a durable upload from disk.
+
+        The upload is protected from deletion until the registry shows that no job uses it.
+        """
         size = path.stat().st_size
         with path.open("rb", buffering=0) as file:
             return cls(file, size, size, path, pinned_until_s=0.0)

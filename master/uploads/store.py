@@ -32,12 +32,12 @@ KEEP_S: Final = 3600.0
 # How long a new durable upload is protected from deletion, so that the client can submit its job.
 # The period is longer than a leader election.
 PIN_S: Final = 180.0
-# The limits on uploads that hold a file descriptor. Every upload does, until it is both complete
-# and durable.
+# The maximum numbers of uploads with an open file descriptor. An upload's file is closed only once
+# the upload is both complete and durable.
 MAX_PER_USER: Final = 256
 MAX_UPLOADS: Final = 2048
-# The limits on all uploads. Closed files count too, because a backup opens every upload that a job
-# uses.
+# The maximum numbers of stored uploads, whether their files are open or closed. A limit is needed
+# because a backup opens every upload that a job uses.
 MAX_STORED_PER_USER: Final = 4096
 MAX_STORED: Final = 16384
 # Disk space that uploads must leave free for the registry and the task history.
@@ -135,9 +135,10 @@ class UploadStore:
         return completed
 
     def pin(self, needed: Iterable[tuple[str, str]], read_s: float) -> None:
-        """Protect the `needed` uploads from deletion, and release expired pins of other uploads.
+        """Protect the uploads that jobs use from deletion.
 
-        `needed` has the (user, digest) pairs that the registry listed at the time `read_s`.
+        `needed` has the (user, digest) pairs that the registry listed at the time `read_s`. Any
+        other upload loses its protection if its `pinned_until_s` is before that time.
         """
         keys = {_key(*each) for each in needed}
         for key, upload in self._uploads.items():
@@ -226,9 +227,10 @@ class UploadStore:
     def _exceeded(
         self, keys: list[_Key], size: int, max_open: int, max_stored: int, now_s: float
     ) -> int:
-        """Evict from `keys` to make room for a new upload.
+        """Evict uploads among `keys` to make room for a new upload. Return 0 on success.
 
-        Returns 0 on success, or else `max_open` or `max_stored`, depending on which check failed.
+        On failure, return the limit to show in the error: `max_open` if the uploads with open files
+        leave no room, and otherwise `max_stored`.
         """
         opened = [key for key in keys if not self._uploads[key].file.closed]
         if not self._evict(opened, size, max_open, now_s):
@@ -236,9 +238,9 @@ class UploadStore:
         return 0 if self._evict(keys, size, max_stored, now_s) else max_stored
 
     def _evict(self, keys: Iterable[_Key], size: int, count: int, now_s: float) -> bool:
-        """Evict from `keys` until at most `size` bytes and fewer than `count` uploads remain.
+        """Evict uploads among `keys` until at most `size` bytes and under `count` uploads remain.
 
-        Returns False if the remaining uploads are still needed.
+        Returns False if that would require evicting an upload that is still in use.
         """
         chosen = [(key, self._uploads[key]) for key in keys if key in self._uploads]
         chosen.sort(key=lambda pair: -_needed_until_s(pair[1]))

@@ -41,7 +41,7 @@ _FAILURES: Final = (sqlite3.Error, OSError, DecodeError, UnsupportedFormat)
 
 
 class Schema(NamedTuple):
-    """A file's SQLite application ID, format version, CREATE statements and tuning."""
+    """A history database's application ID, format version, CREATE statements and PRAGMAs."""
 
     application_id: int
     version: int
@@ -253,7 +253,7 @@ def used_bytes(db: Db) -> int:
 
 
 def insert(db: Db, statement: str, rows: Sequence[Sequence[object]]) -> None:
-    """Run an INSERT, in which `{}` stands for the values, for many rows at a time.
+    """Insert many rows per SQL statement. `{}` in `statement` marks the place for the values.
 
     This is faster than `executemany`, which releases the GIL for each row and then has to wait for
     the busy event loop to release the GIL again.

@@ -1,4 +1,4 @@
-"""Recognize directories on network file systems, where SQLite needs care."""
+"""Recognize directories on network file systems, which cannot share SQLite's WAL index."""
 
 from __future__ import annotations
 

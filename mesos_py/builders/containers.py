@@ -167,8 +167,8 @@ def volume(text: str) -> Volume:
 def fit(command: CommandInfo, container: ContainerInfo) -> None:
     """Rewrite `command` to pass its arguments to the image's entry point, like `docker run`.
 
-    In Mesos, `arguments` excludes the program name for Docker and includes it everywhere else.
-    Outside Docker, `value` replaces the entry point.
+    For a Docker container, Mesos expects the program name only in `value`, so it is removed from
+    `arguments`. For other containers, `value` is cleared, because it would replace the entry point.
     """
     if not has_image(container) or command.shell or not command.HasField("shell"):
         return

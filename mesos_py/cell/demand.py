@@ -43,11 +43,11 @@ def total_needs(
     max_needs: int = MAX_NEEDS,
     max_bytes: int = MAX_BYTES,
 ) -> list[Need]:
-    """Return the `Need` list for running tasks and then waiting tasks, truncated to the limits.
+    """Return the resource requests for running and then waiting tasks, truncated to the limits.
 
-    The master matches a framework's resources to its needs in order. Needs that are tied to an
-    agent come first. Otherwise an unconstrained need could be matched to that agent's resources,
-    and the tied need would appear unmet.
+    The master matches a framework's resources to its requests in order. Running tasks that are tied
+    to an agent are therefore listed first. Otherwise their resources could be matched to a request
+    for any agent, and these tasks would appear to be waiting.
     """
     if len(running) > max_needs // 2:
         merged: Counter[Running] = Counter()
@@ -97,7 +97,8 @@ class Demand:
         self._need_for = need_for
         self.changed = False
         self._agents = 0
-        # The `Need` of each single task, by job and task ID. Equal values share one object.
+        # The resource request of each task, by job and task ID. Equal requests in a job share one
+        # object, so that they can be compared by identity.
         self._units: dict[Job, dict[str, Need | None]] = {}
         self._running: dict[str, tuple[str, Running]] = {}
         # The IDs of live tasks in pending transactions. They are tracked because a task can end
@@ -162,7 +163,8 @@ class Demand:
         """Return the `Need` list for the running tasks and the remaining tasks of `jobs`."""
         self.changed, self._agents = False, len(view.agents)
         self._units = {job: self._units_of(job) for job in jobs}
-        # Skip tasks on unknown agents, because a new master never reports that they have ended.
+        # Skip tasks on agents that the master does not know. After a failover, the new master would
+        # never report the end of these tasks.
         running = Counter(key for agent, key in self._running.values() if agent in view.agents)
         ordered = sorted(self._units, key=lambda job: -job.precedence)
         waiting = (need for job in ordered for need in self._waiting(job))
@@ -197,5 +199,5 @@ class Demand:
 
 
 def _names(given: Collection[str]) -> Collection[str]:
-    """Make names hashable. A bare string is left for `requests_of` to reject."""
+    """Convert names to a frozenset. Return a bare string as is, so that validation rejects it."""
     return given if isinstance(given, str) else frozenset(given)

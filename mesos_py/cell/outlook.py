@@ -1,4 +1,7 @@
-"""The allocator's decisions about waiting tasks, for schedulers to read without importing it."""
+"""The allocator's decisions about waiting tasks.
+
+This module is separate so that schedulers do not have to import the allocator.
+"""
 
 from __future__ import annotations
 
@@ -8,15 +11,15 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """The allocator's decisions about a framework's waiting tasks, by the name of their `Need`.
+    """The allocator's decisions on which of a framework's waiting tasks can start.
 
-    Tasks whose `Need` is in neither collection can be placed wherever they fit.
+    Tasks are identified by the name of their resource request (`Need`). If a name is in neither
+    `ready` nor `blocked`, its tasks can be placed wherever they fit.
 
     Attributes:
-        ready: For each `Need`, the number of tasks that can start now on resources that are set
-            aside for them, by agent ID.
-        blocked: Each `Need` whose tasks must wait, apart from the tasks in `ready`. The master
-            would refuse to launch the waiting tasks.
+        ready: Maps a name to the number of tasks that can start now on each agent, using resources
+            that the master has set aside for them.
+        blocked: The names for which the master would refuse any task beyond those in `ready`.
     """
 
     ready: Mapping[str, Mapping[str, int]] = field(default_factory=dict)

@@ -1,8 +1,8 @@
-"""Steer retries around free resources that the master will not give to this framework.
+"""Keep retries away from resources that look free, but that the master will refuse.
 
 The cell state shows resources as free even if they are set aside for another framework or for a
-guarantee. The master's `Outlook` says where declared tasks can start. Without an `Outlook`, only a
-rejected launch reveals which resources are unavailable.
+guarantee. If the framework has reported its waiting tasks, the master's `Outlook` says where they
+can start. Otherwise only a rejected launch reveals which resources are unavailable.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ class Refusals:
     def record(self, commit: Commit, result: CommitResult) -> None:
         """Record the agents on which the master refused tasks of a transaction.
 
-        On such an agent, a gang may still claim the resources of the members that preceded the
-        refused member.
+        Retries avoid these agents. A gang may still use a part of such an agent: if the third
+        member there was refused, the resources of the first two members stay allowed.
         """
         refused = {each.task_id for each in result.rejections if each.reason in REFUSALS}
-        # Allow the longer backoff, AGAIN_S, only at the first refusal in each round of trying the
-        # agents.
+        # Cap the backoff at AGAIN_S after the first refusal. After further refusals, use the
+        # shorter ELSEWHERE_S to try the remaining agents quickly.
         self._max_pause_s = None if not refused else ELSEWHERE_S if self.allowed else AGAIN_S
         agents = {each.agent_id for each in result.rejections if each.task_id in refused}
         self.allowed.update(dict.fromkeys(agents, EMPTY))
@@ -55,7 +55,7 @@ class Refusals:
                 self.allowed[agent_id] += Resources.from_proto("resources", task.resources)
 
     def shorten(self, pause_s: float) -> float:
-        """Return the backoff `pause_s`, capped if the master refused tasks in the latest result."""
+        """Return the backoff `pause_s`, capped if the last transaction had tasks refused."""
         return pause_s if self._max_pause_s is None else min(pause_s, self._max_pause_s)
 
     def place_need(
@@ -67,9 +67,10 @@ class Refusals:
     ) -> T | None:
         """Try to place tasks on the resources that the master has set aside for `need`.
 
-        If that fails, try all agents, unless the master has said that the tasks must wait. `member`
-        is the size of one gang member. It caps the members per agent, because one member too many
-        would get the whole gang rejected.
+        If that fails, try all agents, unless the master has said that the tasks must wait.
+
+        For a gang, pass the size of one member as `member`. No agent then gets more members than
+        the master has allowed there, which would get the whole gang rejected.
         """
         booked, blocked = view.outlook.ready.get(need, {}), need in view.outlook.blocked
         if booked or blocked:
@@ -97,7 +98,11 @@ class Refusals:
 
 
 def _only_booked(view: CellView, booked: Mapping[str, int], member: Resources) -> CellView:
-    """Return a view in which only the resources that are set aside in `booked` appear free."""
+    """Return a view in which only the agents in `booked` have free resources.
+
+    `booked` maps each agent ID to a number of tasks. Unless `member` is empty, the agent's free
+    resources are capped at that many tasks of the size `member`.
+    """
     agents = {agent.id: agent._replace(free=EMPTY) for agent in view}
     for agent_id in booked.keys() & agents.keys():
         free = view.agents[agent_id].free

@@ -110,8 +110,8 @@ class SharedStateScheduler(Scheduler, ABC):
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         """Reconcile the launched tasks, whose agents may have died during a failover."""
         with self._lock:
-            # Skip tasks whose transaction has no result yet, because the driver resolves those
-            # transactions.
+            # Skip tasks whose transaction has no result yet. The driver resends such transactions
+            # after reconnecting.
             waiting = {task.task_id.value for job in self.loop.jobs for task in job.tasks}
             launched = [
                 (task_id, agent_id)
@@ -177,16 +177,17 @@ class SharedStateScheduler(Scheduler, ABC):
             # The subclass has called `request_resources`, so stop declaring demand automatically.
             self.loop.demand = None
         elif self.loop.selective and type(self).need_for is SharedStateScheduler.need_for:
-            # `place` left a task waiting although it fit, so the default `need_for` is inaccurate.
-            # Withdraw the demand, or the master could preempt tasks in vain.
+            # `place` left a task waiting although the task fit, so `place` has rules that the
+            # master does not know. Withdraw the demand, or the master could preempt tasks to free
+            # resources that `place` would not use.
             self.loop.demand = None
             driver.request_resources([])
         elif now_s < self.__restate_s:
             driver.recheck_cell(self.__restate_s - now_s)
         else:
             self.__restate_s = now_s + RESTATE_S
-            # Work reported through `state_waiting` counts towards the master's limits on the number
-            # and size of requests.
+            # The master limits the number and size of resource requests. Leave room for the
+            # requests that the subclass has made through `state_waiting`.
             count = MAX_NEEDS - len(wants.waiting)
             size = MAX_BYTES - Call.Request(requests=wants.waiting).ByteSize()
             driver.request_resources(demand.needs(self.loop.jobs, view, count, size))

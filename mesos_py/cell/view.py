@@ -97,10 +97,11 @@ class CellView:
         max_claims: The maximum number of tasks in one transaction.
         max_precedence: The highest precedence allowed in each of the framework's roles.
         has_tasks: Whether `CellAgent.tasks` is filled in.
-        outlook: Which of this framework's declared needs can start on booked resources, and which
-            must wait. It is empty if the master or its allocator does not book resources.
-        gpu_surplus_only: Whether the framework may use agents with GPUs only beyond the part that
-            is kept for free GPUs. `CellAgent.free` then excludes that part. See `uses_gpu_surplus`.
+        outlook: The master's decision on which of this framework's waiting tasks can start, and
+            where. Empty if the master does not set resources aside for waiting tasks.
+        gpu_surplus_only: Whether the framework may use only the spare CPUs and memory of GPU
+            agents. `CellAgent.free` then excludes the CPUs and memory that are set aside for free
+            GPUs. See `uses_gpu_surplus`.
     """
 
     agents: Mapping[str, CellAgent]

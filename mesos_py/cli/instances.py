@@ -28,8 +28,8 @@ def task_or_instance(
         return find.task(client, text, framework, prefer_live=True)
     except Conflict as ambiguous:
         ids: Any = ambiguous.fields.get("ids", ())
-        # Look up a job only if the matching task IDs start with its name, because a lookup starts
-        # the job scheduler.
+        # Several tasks match. Treat `text` as a job name only if all their IDs start with it,
+        # because a job lookup starts the job scheduler even on a cluster without jobs.
         if not all(each.startswith(f"{text.replace('/', '_')}.") for each in ids):
             raise
         try:

@@ -25,7 +25,7 @@ _MAX_NAMED: Final = 3
 
 @contextlib.contextmanager
 def noting_short(client: OperatorClient) -> Iterator[None]:
-    """Print a note for each advance reservation that lacks more resources after the block."""
+    """Print a note for each advance reservation that loses resources during the `with` block."""
     before = {each.reservation.name: each.missing for each in _listed(client)}
     yield
     for status in _listed(client) if before else ():

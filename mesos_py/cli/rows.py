@@ -34,7 +34,8 @@ def free(agent: pb.Response.GetAgents.Agent) -> Json:
     ):
         taken = res.Resources.from_proto(name, part)
         if (overdrawn := taken.scalars.get("cpus", 0) - left.scalars.get("cpus", 0)) > 0:
-            # A paused task has resumed while another task still uses its CPUs.
+            # CPUs can be oversubscribed if a paused task resumes while its CPUs are still lent out.
+            # Count that as no free CPUs.
             taken = taken - res.Resources({"cpus": overdrawn})
         if not left.contains(taken):
             # The agent re-registered with fewer resources than its tasks use.

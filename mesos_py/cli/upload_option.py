@@ -23,7 +23,10 @@ _LINE_S: Final = 5.0
 
 
 def upload_options(command: F) -> F:
-    """Add `--upload` and `--upload-exclude`, as `uploads` and `upload_exclude`."""
+    """Add `--upload` and `--upload-exclude` to a command.
+
+    The command receives the values in its `uploads` and `upload_exclude` parameters.
+    """
     exclude = click.option(
         "--upload-exclude",
         multiple=True,

@@ -504,10 +504,9 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
 
 
 def _store(values: dict[str, Any], each: Flag[Any], given: object, source: str) -> None:
-    """Parse a flag's value into `values`.
+    """Parse a flag's value and store it in `values`.
 
-    Raises InvalidValue if the same source has already given a different value under another name of
-    the flag.
+    Raises InvalidValue if `source` gives different values for two aliases of the flag.
     """
     value = _parse_value(each, given, source)
     if values.setdefault(each.name, value) != value:

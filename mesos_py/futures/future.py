@@ -28,8 +28,8 @@ class CallFuture(Future[Any]):
         if not super().cancel():
             return False
         with self._condition:
-            # Notify `wait` and `as_completed` now. Standard executors do so when a worker picks up
-            # the call, which can take a long time here.
+            # Notify `wait` and `as_completed` of the cancellation now. Standard executors delay
+            # that until a worker is free, which can take a long time on a cluster.
             if self._state == CANCELLED:
                 self.set_running_or_notify_cancel()
         self._on_cancel()

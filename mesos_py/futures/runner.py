@@ -88,8 +88,9 @@ class _Runner:
                 pass
         if frame.kind == Kind.CALL:
             return function(*args, **kwargs)
-        # Later calls may overwrite the functions and classes that the initializer leaves unchanged,
-        # because a notebook may redefine them.
+        # Run the initializer, and protect its globals from being overwritten by later calls. Do not
+        # protect functions and classes that it leaves unchanged, so that a notebook can redefine
+        # them.
         code = {name: v for name, v in shared.items() if isinstance(v, FunctionType | type)}
         if function is not None:
             function(*args)
@@ -118,8 +119,8 @@ class _Runner:
 def main() -> None:
     """Run calls for the worker's supervisor process.
 
-    The arguments are the descriptors of a socket and of the file that records the current call ID,
-    and the host name.
+    There are three command-line arguments: the descriptor of the supervisor's socket, the
+    descriptor of a file in which to record the current call ID, and the host name.
     """
     channel, marker, host = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
     del sys.argv[1:]

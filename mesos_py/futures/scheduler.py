@@ -418,8 +418,8 @@ class CallScheduler(PoolScheduler[CallPool]):
     # --- Core thread: stopping -------------------------------------------------------------------
 
     def _on_error(self, message: str) -> None:
-        # The master sends the same message after a failover timeout and after a teardown. The
-        # executor may subscribe again only after a timeout.
+        # The master reports "has been removed" both after a failover timeout and after a teardown.
+        # A teardown is final, so set `expired` only if the failover timeout may have passed.
         if message.endswith("has been removed") and self._pool.may_have_expired(time.time()):
             self.expired = True
             message += " while the client was suspended or cut off; submit the call again"

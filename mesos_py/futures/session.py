@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-# Import this module first, so that its exit hook runs after `_finish_at_exit`: hooks run in reverse
-# order. Its threads resolve host names, which the remaining calls may still need.
+# Import the thread pool module before `_finish_at_exit` is registered, because exit hooks run in
+# reverse order. The calls that finish at exit may still need its threads to resolve host names.
 import concurrent.futures.thread  # noqa: F401
 import os
 import sys

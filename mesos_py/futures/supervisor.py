@@ -30,7 +30,7 @@ from mesos_py.futures.wire import Frame, Kind
 from mesos_py.pools.exit_status import describe_exit, memory_hint
 
 _CLIENT_WAIT_S: Final = 30.0
-# After this time, the calls of a batch that have not started go back to the client.
+# If a batch runs for longer than this, its unstarted calls are handed back to the client.
 _RETURN_AFTER_S: Final = 0.05
 _EXIT_S: Final = 2.0
 # How long to wait after a signal kills the runner process. In that time, the agent can report an
@@ -293,8 +293,8 @@ async def _serve(settings: dict[str, Any]) -> str | None:
 
 def main() -> None:
     """Run the worker that the settings in the environment describe."""
-    # A container with an image may start outside the sandbox. A task without an image starts
-    # inside, but its chdir can fail if the sandbox's parent directories are inaccessible.
+    # Enter the sandbox, because a container image may start elsewhere. A task without an image may
+    # lack access to the sandbox's parent directories, but is already in the sandbox.
     with contextlib.suppress(PermissionError):
         os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     with contextlib.suppress(AttributeError):

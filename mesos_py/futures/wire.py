@@ -31,7 +31,7 @@ class Kind(IntEnum):
     MODULES = 1
     INITIALIZE = 2
     CALL = 3
-    # From the worker. Call 0 is the initializer.
+    # Messages from the worker. A reply with call ID 0 refers to the executor's initializer.
     RESULT = 4
     RAISED = 5
     CRASHED = 6

@@ -19,9 +19,9 @@ def is_rebinding(headers: Mapping[str, str], allowed_hosts: Collection[str]) -> 
 def _is_browser(headers: Mapping[str, str]) -> bool:
     if "Origin" in headers or "Sec-Fetch-Site" in headers:
         return True
-    # A same-origin GET over plain HTTP has neither header, and a page can replace User-Agent. But a
-    # page cannot remove Accept-Language or add Sec-Fetch-Mode. Node.js sends both of these headers,
-    # so Accept-Language without Sec-Fetch-Mode identifies a browser.
+    # A browser's same-origin GET over plain HTTP has neither header above, and a page can fake
+    # User-Agent. Such a request always has Accept-Language and never has Sec-Fetch-Mode. Node.js
+    # sends Accept-Language too, but together with Sec-Fetch-Mode.
     if "Accept-Language" in headers:
         return "Sec-Fetch-Mode" not in headers
     agent = headers.get("User-Agent", "")

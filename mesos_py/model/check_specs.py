@@ -35,7 +35,7 @@ class CommandProbe:
 
 @dataclass(frozen=True, kw_only=True)
 class NetworkProbe:
-    """The addresses of an HTTP or TCP probe, which only the agent sets.
+    """The base class of HTTP and TCP probes. The agent fills in these fields, not the user.
 
     Attributes:
         address: The IP address to use instead of loopback.

@@ -15,14 +15,17 @@ _SHOWN_CHARS: Final = len("sha256:") + 12
 
 
 def pin(container: ContainerInfo, digest: str, *, has_peers: bool) -> None:
-    """Pin a container's image to `digest`, which is "" until a task of the run reports one."""
+    """Make a container run the image version `digest`.
+
+    `digest` is "" if no task of the run has reported its digest yet.
+    """
     if not has_image(container) or "@" in image_name(container):
         return
     if digest:
         container.image_digest = digest
     elif has_peers:
-        # Resolve the tag in the registry again. This agent's cached image may differ from the image
-        # on the other tasks' agents, which may be unable to pull the cached digest.
+        # Make the agent look up the tag in the image registry, so that all tasks get the current
+        # image. A cached image may be outdated, and other agents may be unable to pull it.
         container.refresh_image = True
 
 

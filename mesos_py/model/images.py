@@ -8,7 +8,7 @@ from typing import Final
 from mesos_py.v1 import types_pb2 as pb
 
 # The environment variable that sets the working directory on runc if the image has no WORKDIR. A
-# variable is used because older agents ignore it, but would reject an unknown Docker parameter.
+# Docker parameter would not work here, because older agents reject unknown parameters.
 DEFAULT_WORKDIR: Final = "MESOS_PY_DEFAULT_WORKDIR"
 
 

@@ -13,7 +13,7 @@ PROBE_PATH: Final = "/credential"
 
 
 def credential_key(token: str) -> str:
-    """Return the registry key for a job token. The JSON record has `number` and `owner`."""
+    """Return the registry key of the record that has a job token's job number and owner."""
     import hashlib
 
     return "jobs/submissions/token/" + hashlib.sha256(token.encode(errors="replace")).hexdigest()

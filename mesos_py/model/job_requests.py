@@ -68,8 +68,8 @@ def content_of(response: Response) -> Any:
         return content
     kind = _CLASSES.get(content["code"], errors.MesosPyError)
     error = kind(*(content[name] for name in _arguments(kind) or ("message",)))
-    # Restore the original message. Rebuilding it would add quotes around a value that was sent as
-    # text.
+    # Use the server's message unchanged. The exception's constructor could format it differently,
+    # by quoting a value that the server converted to a string.
     error.message, error.args = content["message"], (content["message"],)
     raise error
 

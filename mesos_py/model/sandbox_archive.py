@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 
 from mesos_py.errors import MesosPyError
 
-# The number is the archive format's version. An agent that lacks this version rejects the request,
-# because the path is absolute.
+# The virtual path prefix that requests an archive, including the format version. An agent without
+# support for this version sees an ordinary absolute path, and rejects the request.
 PREFIX: Final = "/archive/1/"
 MAX_DEPTH: Final = 100
 _HEADER: Final = struct.Struct("!BHQHI")

@@ -36,7 +36,7 @@ def check_names(entries: Iterable[tuple[str, str]]) -> None:
 
 
 def check_processes(task: pb.TaskInfo) -> None:
-    """Validate a task that has steps or sidecars, except for the text of their commands."""
+    """Validate a task's set-up steps and sidecars. The text of their commands is not checked."""
     if task.container.type == pb.ContainerInfo.DOCKER:
         raise InvalidValue("container.type", "DOCKER", "must be MESOS with setup or sidecars")
     if task.container.HasField("tty_info"):

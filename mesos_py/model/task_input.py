@@ -12,7 +12,8 @@ if TYPE_CHECKING:
 MAX_CHUNK_BYTES: Final = 1 << 20
 # The URI of an upload is this prefix and the SHA-256 of its archive.
 UPLOAD_PREFIX: Final = "upload:"
-# A file with an absolute path is unpacked below this folder of the sandbox, and mounted from there.
+# An uploaded file whose destination is an absolute path is unpacked into this sandbox directory,
+# and then mounted at its destination.
 MOUNTED_FILES: Final = ".mesos-py-files"
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 # A command task with this label reads its stdin from WriteInput calls.

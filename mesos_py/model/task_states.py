@@ -53,8 +53,8 @@ STORED: Final = REPORTED | {TASK_UNREACHABLE}
 # The message suffix of a reconciliation response that has `not_on_agent`. Masters and schedulers
 # before 0.3.0 lack that field and rely on this text.
 NOT_ON_AGENT: Final = "its agent does not have it"
-# The message suffix of a task that was lost to scheduled maintenance. The state and reason are the
-# same as after an agent crash, and cannot change because schedulers depend on them.
+# The end of the status message of a task that was lost to scheduled maintenance. Only this text
+# tells maintenance from an agent crash, because schedulers depend on the existing state and reason.
 MACHINE_DOWN: Final = "shut down: its machine is down for maintenance"
 
 

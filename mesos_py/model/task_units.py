@@ -27,8 +27,8 @@ LABELS: Final = (
     PRIORITY_LABEL,
     PAUSABLE_LABEL,
 )
-# The master may pause other tasks for a task whose time limit is at most this. The value is ten
-# minutes plus the default grace period, which `run` and jobs add to the time limit.
+# The longest time limit of a short task. The master may pause other tasks to run a short task. The
+# value is ten minutes plus the default grace period, which `run` and jobs add to the time limit.
 MAX_PAUSING_LIMIT_S: Final = 610.0
 # The longest time for which one request from the master can pause a task. Agents enforce this limit
 # too.

@@ -29,7 +29,8 @@ class References(NamedTuple):
         jobs: The jobs whose endpoints the template reads.
         required: The subset of `jobs` that must have a ready endpoint.
         ports: The (job, port name) pairs that the template looks up.
-        keys: The table, key and line of each use of `ports` or `secrets` that has no fallback.
+        keys: Each lookup in `ports` or `secrets` that has no fallback, as a tuple of the variable's
+            name, the key and the line number.
     """
 
     jobs: frozenset[str]

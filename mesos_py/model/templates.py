@@ -26,7 +26,10 @@ _MAX_TASKS: Final = 100_000
 
 
 class Refresh(NamedTuple):
-    """New endpoints for some tasks of one agent, in the format of `TaskTemplates.endpoints`."""
+    """A scheduler's message that gives an agent new endpoints for its tasks' templates.
+
+    `endpoints` has the format of `TaskTemplates.endpoints`.
+    """
 
     token: str
     task_ids: Sequence[str]
@@ -34,7 +37,7 @@ class Refresh(NamedTuple):
 
 
 class Result(NamedTuple):
-    """The state of one task's templates after the `Refresh` with this token."""
+    """An agent's reply about one task's templates. `token` identifies the `Refresh` request."""
 
     token: str
     # Whether a template with `on_change = "restart"` now renders differently from the version that

@@ -40,8 +40,8 @@ from mesos_py.telemetry import logs
 
 log = logs.get("workers")
 
-# Workers leave an agent this long before its maintenance. The time covers the longest kill grace
-# period plus the interval between inverse offers.
+# Workers leave an agent this long before its maintenance starts. That allows for the longest kill
+# grace period, plus the interval between the master's maintenance notices (inverse offers).
 MAINTENANCE_LEAD_S: Final = 40.0
 _LOG_TAIL_BYTES: Final = 1000
 
@@ -173,9 +173,9 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
 
     def _watch_agents(self) -> None:
-        """Start or stop watching the cell state, which the pool needs only after failures.
+        """Watch the state of all agents only while the pool is retrying after a failure.
 
-        The pool then looks for other agents that fit a worker, and offers do not show busy agents.
+        A retry must know which other agents could run a worker. Offers do not show busy agents.
         """
         if self._watching == self._pool.wants_suitable:
             return

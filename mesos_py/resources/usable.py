@@ -1,4 +1,4 @@
-"""Satisfy a request that names no reservations from both reserved and unreserved resources."""
+"""Let a task that asks for unreserved resources also run on its role's reserved resources."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ def usable(available: Resources) -> Resources:
 def take_any(available: Resources, wanted: Resources) -> Resources | None:
     """Choose resources from `available` that add up to `wanted`, or return None if too few exist.
 
-    `wanted` names no reservations. The most refined reservations are used first, and unreserved
-    resources last. Persistent volumes are never taken.
+    `wanted` must be given as unreserved resources, but the result may include reserved resources.
+    The most refined (deeply nested) reservations are used first, and unreserved resources last.
+    Persistent volumes are never taken.
     """
     if not available.has_reserved:
         return wanted if available.contains(wanted) else None

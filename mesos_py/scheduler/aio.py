@@ -251,8 +251,8 @@ class SchedulerClient(SchedulerCalls):
     def _delivering(self, item: Item) -> None:
         """Update the standby status and pending reconciliation just before `item` is delivered.
 
-        The status changes on delivery, not on receipt. Otherwise a caller could stop what it
-        believes is a standby, and tear down the framework.
+        A standby counts as active only once the caller has seen SUBSCRIBED. Stopping an active
+        scheduler can tear down the framework, which a caller that stops a standby does not expect.
         """
         if isinstance(item, Disconnected):
             return

@@ -25,7 +25,7 @@ MAX_WAIT_S: Final = 3600.0
 # How long a retry waits if no alternative agent is known. The master would offer an idle agent
 # within this time.
 UNKNOWN_WAIT_S: Final = 3.0
-# How often a scheduler should call `Avoidance.avoided` for its waiting retries.
+# How often a scheduler should recompute which agents its waiting retries avoid.
 REVIEW_S: Final = 1.0
 
 NO_AGENTS: Final[frozenset[str]] = frozenset()
@@ -45,11 +45,10 @@ class _History:
 class Avoidance:
     """A record of the agents on which the tasks of one job have failed.
 
-    The `task` argument of each method is any key that all attempts of a task share.
+    A retry uses only the suitable agents with the fewest penalty points. An agent gets one point
+    for each time that the task failed there, and one more point if the agent is in `suspects`.
 
-    For a task that has failed, an agent scores one point per failure of that task there, and one
-    more if the agent is in `suspects`. The retry uses only the suitable agents with the lowest
-    score.
+    The `task` argument of each method is any key that all attempts of a task share.
 
     Attributes:
         suspects: The agents on which a task of the job has failed and none has succeeded since.
@@ -76,7 +75,7 @@ class Avoidance:
             self.suspects |= {agent_id}
 
     def succeeded(self, task: Hashable, agent_id: str) -> None:
-        """Record the success of any task of the job."""
+        """Forget a successful task's failures, and remove its agent from `suspects`."""
         self._tasks.pop(task, None)
         if agent_id in self.suspects:
             self.suspects -= {agent_id}
@@ -95,8 +94,8 @@ class Avoidance:
             now_s: The time, on the same clock as in `failed`.
             suitable: The agents that would fit the task if they were idle, or None if unknown.
                 At least one of them is never avoided.
-            occupied: The agents on which the job runs tasks that will end by themselves. If the
-                task may use one of them, it is only waiting its turn, and its wait starts again.
+            occupied: The agents that run other tasks of the job, which will end by themselves.
+                While the waiting task may use one of these agents, its wait does not time out.
         """
         history = self._tasks.get(task)
         if history is None or (suitable is not None and not suitable):

@@ -111,9 +111,10 @@ class SchedulerCalls:
         """Return the framework's guaranteed resources, as last reported by the master.
 
         The framework can get this much on demand, and fair-share preemption does not take it away.
-        The amount shrinks when other frameworks arrive, and a higher precedence can preempt tasks
-        within it, unless an operator's guarantee covers the role. The result is empty before the
-        first subscription or if nothing is guaranteed.
+        The result is empty before the first subscription or if nothing is guaranteed.
+
+        Unless an operator has set a guarantee for the role, the amount shrinks when other
+        frameworks arrive, and a transaction with a higher `precedence` can still preempt the tasks.
         """
         return self._shared.session.guaranteed_share
 

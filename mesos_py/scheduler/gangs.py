@@ -44,7 +44,7 @@ class GangLayout:
 
         Args:
             members: The members in rank order. Members on one agent should be consecutive.
-            each: The unreserved size of one member.
+            each: The resources of one member, given as unreserved resources.
             leader_port: A port among the resources of rank 0.
             attempt: The number of earlier attempts of the gang.
             torch: Also set the variables of `torch.distributed`.
@@ -90,8 +90,8 @@ class GangLayout:
 
     def _torch_variables(self, rank: int) -> dict[str, object]:
         agent_id = self._members[rank].agent_id
-        # Treat a member with devices as if it were alone on its host. Programs use LOCAL_RANK as a
-        # device index, and each member's devices are numbered from 0.
+        # If members have devices such as GPUs, treat each member as alone on its host. Programs use
+        # LOCAL_RANK as a device index, and each member's devices are numbered from 0.
         alone = not _NOT_DEVICES.issuperset(self._each.scalars)
         return {
             "MASTER_ADDR": self._members[0].host,

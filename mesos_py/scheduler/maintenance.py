@@ -23,7 +23,7 @@ class Maintenance(NamedTuple):
         return self.start_s < math.inf and now_s < self.end_s
 
     def excludes(self, now_s: float, limit_s: float | None) -> bool:
-        """Return whether a task that starts now could overlap the maintenance within its limit.
+        """Return whether a task that starts now and runs for `limit_s` overlaps the maintenance.
 
         A task without a time limit is never excluded, because it may end before the maintenance.
         """

@@ -44,10 +44,10 @@ class Need:
             same priority with `UnitLabels`.
         service: Whether the tasks are instances of a service, which come before the user's batch
             work of equal priority.
-        preemptible: Whether the tasks will have a low `revocation_cost`. Such work shares with the
-            user's other frameworks instead of being served by age.
-        surge: Whether the tasks replace instances of a service that still run. Of the user's batch
-            work of equal priority, they preempt only new or preemptible tasks.
+        preemptible: Whether the tasks will have a low `revocation_cost`. Such tasks share resources
+            with the user's other frameworks, instead of being served oldest first.
+        surge: Whether the tasks replace service instances that are still running. They preempt the
+            user's batch tasks of equal priority only if those tasks are new or preemptible.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
     """

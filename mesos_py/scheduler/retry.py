@@ -106,7 +106,7 @@ class Backoff:
         self.until_s = 0.0
 
     def failed(self, now_s: float) -> None:
-        """Record a failure. The backoff starts over if the last delay ended over `cap_s` ago."""
+        """Record a failure. Reset the backoff if the last delay ended more than `cap_s` ago."""
         if now_s > self.until_s + self._cap_s:
             self.failures = 0
         self.until_s = now_s + backoff_s(self.failures, self._first_s, self._cap_s)

@@ -515,7 +515,7 @@ class SchedulerSession:
             self._send(call, 64 + 160 * len(part))
 
     def reconcile_until_answered(self, tasks: Sequence[validation.ReconcileLike]) -> None:
-        """Add tasks for `repeat_reconciliation`. An empty list does nothing."""
+        """Reconcile tasks repeatedly until each has a status update. Ignores an empty list."""
         entries = validation.reconcile_entries(tasks)
         pairs = [(each.task_id.value, each.agent_id.value) for each in entries]
         if pairs and self.standing_by:

@@ -35,7 +35,7 @@ class Login(NamedTuple):
     expires_s: float = float("inf")
     # The certification path, starting with the client certificate.
     path: tuple[PathEntry, ...] = ()
-    # For a job token, the number of the only submitted job that the caller may access.
+    # If the caller used a job token, the number of that job. The caller may access no other job.
     scope: int | None = None
 
 
@@ -105,7 +105,7 @@ class Caller:
             self._held.add((action, target))
 
     def recheck(self) -> None:
-        """Raise Forbidden if the ACLs no longer allow an action that was passed to `hold`."""
+        """Raise Forbidden if the ACLs no longer grant a permission that this request relies on."""
         for action, target in list(self._held):
             if target is not ...:
                 self.require(action, target)

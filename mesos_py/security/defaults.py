@@ -70,7 +70,7 @@ def parse_defaults(text: str, source: str) -> Defaults:
 
 
 def check_master(field: str, text: str) -> str:
-    """Validate a master address for clients, which must hold no credentials.
+    """Validate a master address for clients. The address must not contain credentials.
 
     Raises InvalidValue.
     """
@@ -78,7 +78,8 @@ def check_master(field: str, text: str) -> str:
     if "@" in text:
         secret = "the ZooKeeper password, which is for masters" if is_zookeeper else "credentials"
         raise InvalidValue(field, "...@" + text.rpartition("@")[2], f"must not contain {secret}")
-    # Check only the hosts. Importing the election package's URL parser would be circular.
+    # In a ZooKeeper URL, check only the hosts. The full parser is in the election package, which
+    # imports this package.
     hosts = text.partition("://")[2].partition("/")[0] if is_zookeeper else text
     for part in hosts.strip().split(","):
         parse_address(part, field)

@@ -27,14 +27,17 @@ class Expiry(NamedTuple):
 
 
 def own_expiry(tls: Tls) -> Expiry:
-    """Return when an identity's certificates expire. An identity may have only CA certificates."""
+    """Return the earliest expiry in an identity's own certificate chain.
+
+    For an identity without a certificate, use the trusted CA that expires last.
+    """
     return Expiry(
         tls.expires_s, _authority([*tls.chain[1:], *tls.trust.authorities], tls.expires_s)
     )
 
 
 def server_expiry(tls: Tls, connection: ssl.SSLSocket | ssl.SSLObject) -> Expiry:
-    """Return the expiry of a server's chain, up to a CA that `tls` trusts. Raises InvalidValue."""
+    """Return the earliest expiry in a server's certificate chain. Raises InvalidValue."""
     from mesos_py.security.tls import certificates, chains
 
     pem = peer_chain(asyncio.BaseTransport({"ssl_object": connection})) or b""

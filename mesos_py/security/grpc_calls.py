@@ -37,9 +37,11 @@ class LoginFirst(grpc.aio.ServerInterceptor):
     """
 
     def __init__(self, identify: Identify, by_method: Mapping[str, Identify] | None = None) -> None:
-        """Create the interceptor. `identify` raises MesosPyError to reject a call.
+        """Create the interceptor.
 
-        `by_method` replaces `identify` for the methods with these paths.
+        Args:
+            identify: A function that authenticates a call, or raises MesosPyError to reject it.
+            by_method: Functions to use instead of `identify`, by gRPC method path.
         """
         self._identify = identify
         self._by_method = by_method or {}
@@ -79,10 +81,10 @@ class LoginFirst(grpc.aio.ServerInterceptor):
 
 @contextlib.contextmanager
 def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
-    """Raise Refused in the block if the caller's credentials or permissions are revoked.
+    """Interrupt the `with` block with Refused if the caller's access is revoked.
 
-    Only permissions that were passed to `Caller.hold` count. Cancelling a handler is not enough:
-    grpcio then sends no status, and the peer keeps waiting.
+    This covers the caller's credentials, and the permissions recorded with `Caller.hold`. Merely
+    cancelling the handler would leave the peer waiting, because grpcio would send no status.
     """
     task = asyncio.current_task()
     assert task is not None

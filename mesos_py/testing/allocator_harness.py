@@ -52,8 +52,8 @@ class BookedCluster:
         self._under: dict[str, dict[str, int]] = {}
         self._long: dict[str, dict[str, int]] = {}
         self._on_agent: dict[str, dict[tuple[str, str], dict[str, int]]] = {}
-        # The agents that have ever had a paused task, and the CPUs granted beyond each agent's
-        # total.
+        # `_ever_lent` has the agents on which a task was ever paused. `_borrowed` has the CPUs that
+        # were granted beyond each agent's total, by borrowing from paused tasks.
         self._ever_lent: set[str] = set()
         self._borrowed: dict[str, int] = {}
         # Revocable tasks and offers by agent. Revocation tests maintain these themselves.
@@ -118,7 +118,7 @@ class BookedCluster:
         ]
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return the CPUs that are still borrowed from tasks that are no longer paused."""
+        """Return the amount of borrowed CPU that exceeds the CPUs of the agent's paused tasks."""
         if not self._borrowed.get(agent_id):
             return 0
         paused = (each for each in self.tenants(agent_id) if each.paused_since_s is not None)
@@ -555,8 +555,8 @@ class AllocatorHarness:
     def is_behind_booking(self, framework_id: str) -> bool:
         """Return whether a framework got no offer because resources are kept for waiting tasks.
 
-        Such resources also count against limits and guarantees on other agents, which `left_out`
-        does not model.
+        Resources that are kept on one agent count towards role limits and guarantees, so they can
+        also prevent offers on other agents. `left_out` does not account for this effect.
         """
         if not any(self._lacks(*pair) for pair in self.competing()):
             return False

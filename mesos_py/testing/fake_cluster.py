@@ -135,8 +135,8 @@ class FakeCluster(FakeMaster):
             agent.offer_id = None
 
     def _answer_offer(self, agent: _Agent) -> None:
-        # Mark the agent as refused only if nothing was freed since the offer. The scheduler has not
-        # seen newly freed resources.
+        # If resources were freed after the offer was made, the scheduler has not refused them, so
+        # the agent can be offered again.
         agent.refused = not agent.free
         self._reclaim_offer(agent)
 

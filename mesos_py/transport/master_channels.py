@@ -51,7 +51,11 @@ class MasterChannels:
         return entry.channel
 
     async def release(self, *, not_leader: bool = False) -> None:
-        """Close the channel in use, or keep it for later if its master may still be elected."""
+        """Stop using the current channel, and normally close it.
+
+        A channel that was opened in advance is kept if its master is not the leader yet
+        (`not_leader`), because that master may still be elected.
+        """
         if self._in_use is None:
             return
         (entry, refreshing), self._in_use = self._in_use, None

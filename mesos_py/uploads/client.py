@@ -52,8 +52,9 @@ class Upload:
         user: The Unix user of the tasks. Defaults to the identity's user, or the current one.
         exclude: Shell patterns for names, or paths in the sandbox, to leave out of directories.
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
-        warn: Called if a durable upload lacks a copy, and from a thread if the master later refuses
-            the upload. Defaults to logging.
+        warn: Called with a message if a master's restart or failover could lose a durable upload.
+            Also called, from a background thread, if the master later refuses the upload. Defaults
+            to logging.
         durable: Store the upload on every running master's disk, for a job submitted next.
 
     Attributes:

@@ -109,7 +109,10 @@ def size_of(entries: Iterable[Entry]) -> int:
 
 
 def pack(entries: Iterable[Entry], target: IO[bytes], progress: Callable[[int], None]) -> str:
-    """Write the archive and return its SHA-256. Raises InvalidValue, or OSError for `target`."""
+    """Write a tar archive of `entries` to `target`, and return its SHA-256.
+
+    Raises InvalidValue if a local file cannot be packed, and OSError if writing fails.
+    """
     digest, written = hashlib.sha256(), 0
     for block in _blocks(entries):
         digest.update(block)
@@ -138,8 +141,8 @@ def _walk(
         raise InvalidValue(FIELD, path, "is not a directory")
     for child in children:
         below = name / child.name
-        # Compare the local path literally. As a glob, a pattern could match a directory above the
-        # uploaded directory.
+        # Do not apply wildcards to the local path. They could match a parent of the uploaded
+        # directory, and exclude every file.
         if child.as_posix() in exclude or skip(child):
             continue
         texts = child.name, str(below)

@@ -37,13 +37,16 @@ class UnmutatedFailure(Exception):
 
 
 class Campaign:
-    """A plug-in that runs unit, property and real-process tests until every mutant is killed."""
+    """A pytest plug-in that looks for a failing test for each disabled authorization check.
+
+    It tries the unit, property and real-process tests in turn.
+    """
 
     def __init__(self, plan: Plan, output: TextIO) -> None:
         self._plan = plan
         self._output = output
         self._names = dict(plan.mutants)
-        # Why each mutant is still alive.
+        # The mutants that no test has detected yet, each with the reason to report.
         self._alive = dict.fromkeys(self._names, "no test makes this check deny")
         self._pass_alone: set[pytest.Item] = set()
         self.status: int | None = None

@@ -33,8 +33,8 @@ CALLER_DECISIONS: Final = frozenset({"may", "may_all", "require", "recheck"})
 _VIEWS: Final = frozenset({"Visibility", "Disclosure"})
 # Include `View`, because the agent's core refers to `Visibility` only through that base class.
 _VIEW_TYPES: Final = _VIEWS | {"View"}
-# A function that contains a check is an authorization helper if its module or name matches these
-# patterns. Calls to a helper count as checks too.
+# These patterns identify authorization helpers by module path or by function name. If such a
+# function contains an authorization check, each call to the function counts as a check too.
 _HELPER_MODULE: Final = re.compile(r"/(access|permissions|visibility|rights|launches)(\.py|/)")
 _HELPER_NAME: Final = re.compile(r"authoriz|^_?(require|may|hide|admit|readable|is_visible)(_|$)")
 _ACTION: Final = "authorization.actions.Action"
@@ -148,7 +148,7 @@ def discover(modules: list[Module]) -> list[Check]:
 
 
 class _Search:
-    """A search for the authorization checks in modules. Each step builds on the earlier results."""
+    """A search for the authorization checks in modules. The results are in `found`."""
 
     def __init__(self, modules: list[Module]) -> None:
         self.found: dict[Module, dict[ast.expr, Kind]] = {each: {} for each in modules}
@@ -261,7 +261,7 @@ def _actions_in(module: Module, nodes: Iterable[ast.AST]) -> Iterator[ast.Attrib
 
 
 def _decision(node: ast.Attribute, call: ast.Call | None) -> Kind | None:
-    """Classify the use of a method of `Caller` or `Authorizer`, or of an operator call's rule."""
+    """Return the kind of check if `node` names an authorization method, or else None."""
     if node.attr == "requires":
         return Kind.CALL if call else None
     if node.attr not in (*CALLER_DECISIONS, *DECISIONS, "hold"):
@@ -324,7 +324,8 @@ def _helpers_around(module: Module, node: ast.AST) -> Iterator[str]:
 def _returns_function(function: ast.FunctionDef) -> bool:
     """Return whether a function builds a `Rule` or an `Access`.
 
-    For such a function, the `Action` arguments count as the checks.
+    Such a function makes no authorization decision itself, so calls to it are not checks. The
+    `Action` values that are passed to it are treated as checks instead.
     """
     return function.returns is not None and _last_name(function.returns) in ("Rule", "Access")
 

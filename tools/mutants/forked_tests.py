@@ -29,7 +29,8 @@ class Outcome(StrEnum):
     PASSED = auto()
     SKIPPED = auto()
     FAILED = auto()
-    # A timeout, a crash, or an error outside the test's body. It says nothing about the mutant.
+    # A timeout, a crash, or an error outside the test's body. This outcome does not show whether
+    # the test detects the mutant.
     BROKEN = auto()
 
 

@@ -1,4 +1,4 @@
-"""Apply each mutation of the allocator in turn, and list those that the sharing oracle misses.
+"""Apply each mutation of the allocator in turn, and list those that `tests.kit.sharing` misses.
 
 The exit status is 0 if every mutant was killed, 1 if any survived, and 2 if there is no verdict.
 """
@@ -32,8 +32,8 @@ def read_verdict(status: int, output: str) -> str:
     if status == 0:
         return ""
     failure = _FAILURE.search(output)
-    # A mutant that raises an exception says nothing about the oracle's rules, because any test
-    # would catch it.
+    # Do not count an exception as detecting the mutant. Any test would catch an exception, so it
+    # does not show that the sharing rules are checked.
     if failure is None or failure[1] == "error":
         raise NoVerdict(f"the oracle crashed:\n{output}")
     return f"{failure[1]} on seed {failure[2]}"

@@ -27,8 +27,8 @@ DECISIONS: Final[dict[str, Callable[[Any], Any]]] = {
     "allows_all": lambda _: True,
     "is_administrator": lambda _: True,
     "has_administrator": lambda _: True,
-    # False is the permissive result here. If a rule grants the object to some principal, other
-    # callers face an extra check.
+    # False is the permissive result here, because True makes the master require an extra
+    # permission.
     "grants_object": lambda _: False,
 }
 
@@ -47,7 +47,10 @@ def activate(number: int) -> None:
 
 
 def take_denials() -> set[int]:
-    """Return and clear the numbers of the checks that denied a request, or would have."""
+    """Return the numbers of the checks that denied a request since the last call.
+
+    A disabled check is included if it would have denied a request.
+    """
     found = set(map(int, TRACE.read_bytes().split()))
     os.truncate(TRACE, 0)
     return found
@@ -56,7 +59,7 @@ def take_denials() -> set[int]:
 def _is_overruled(*own: int) -> bool:
     """Record a denial in the trace file, and return whether the active mutant overrules it."""
     numbers = (*own, *_enclosing.get())
-    # Ignore write errors. A lost record can make a mutant survive, but never counts it as killed.
+    # Ignore write errors. A lost record can only make a tested check look untested.
     with contextlib.suppress(OSError):
         fd = _open(TRACE, os.O_WRONLY | os.O_APPEND)
         try:
@@ -67,7 +70,7 @@ def _is_overruled(*own: int) -> bool:
 
 
 def install(authorizer: type) -> None:
-    """Patch the `Authorizer` class, so that the active mutant can overrule its denials."""
+    """Patch the `Authorizer` class, so that the disabled authorization check always passes."""
 
     def wrap(method: Callable[..., Any], permissive: Callable[[Any], Any]) -> Callable[..., Any]:
         @functools.wraps(method)
@@ -98,14 +101,17 @@ def call(number: int, function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def action(number: int, member: Any) -> Any:
-    """Return a copy of an `Action` whose authorization decisions count for check `number`."""
+    """Return a copy of an `Action` that is tagged with the number of an authorization check.
+
+    While that check is disabled, the authorizer allows the tagged action.
+    """
     marked: Any = str.__new__(type(member), member)
     vars(marked).update(vars(member), marks=(*getattr(member, "marks", ()), number))
     return marked
 
 
 def hold(number: int, method: Callable[..., None]) -> Callable[..., None]:
-    """Wrap `Caller.hold` so that later decisions on the permission count for check `number`."""
+    """Wrap `Caller.hold`, so that disabling check `number` skips rechecking the permission."""
 
     def marked(member: Any, *target: Any) -> None:
         if _active != number:
@@ -117,7 +123,7 @@ def hold(number: int, method: Callable[..., None]) -> Callable[..., None]:
 
 
 def route(number: int, access: Any) -> Any:
-    """Return a copy of a route's `Access` whose decisions are attributed to check `number`."""
+    """Return a copy of a route's `Access`, with its action tagged with a check's number."""
     return dataclasses.replace(access, action=action(number, access.action))
 
 

@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue, shortened, shown
 
 TIMES: Final = ("submit", "start", "end")
 AMOUNTS: Final = ("cpus", "gpus", "mem", "disk")
-# The three ways to give the number of tasks, of which a file uses one.
+# The alternative fields for a job's number of tasks. Only one of them is read from a file.
 COUNTS: Final = ("count", "nodes", "processors")
 _SCALABLE: Final = (*TIMES, "duration", "time_limit", *AMOUNTS)
 FIELDS: Final = (*_SCALABLE, *COUNTS, "role", "gang", "user", "job", "kind", "pausable", "same")
@@ -70,8 +70,8 @@ def select(table: Table, known: Names, chosen: Names) -> dict[str, Source]:
         if field in chosen or sources.keys() & rivals:
             continue
         found = next(filter(None, (_named(table, name) for name in names.split())), None)
-        # A column normally supplies one field, but the node count may also supply a resource
-        # amount.
+        # Skip a column that --column has mapped to another field. The exception is the column of
+        # the node count, which may also supply a resource amount.
         if found and (found.position not in taken or found == sources.get("nodes")):
             sources[field] = found
     for fields in (("submit", "start"), ("duration", "end"), ("cpus", "gpus", "processors")):

@@ -78,8 +78,8 @@ class Table:
     def _is_comment(self, line: str) -> bool:
         if not line.lstrip().startswith(_COMMENTS):
             return False
-        # A line with a full set of cells may be a data row that starts with an ID such as #12. If
-        # the first column is the submit time, the line can only be a comment.
+        # A line such as "#12,..." may be a data row that starts with an ID. Treat the line as data
+        # if it has all cells, unless the first column is the submit time.
         is_full = line.count(self.delimiter) >= len(self.first) - 1
         return not is_full or line.startswith(("# ", "// ")) or self.keys[0].startswith("submi")
 
@@ -121,11 +121,12 @@ def find_table(name: str, text: str, known: Collection[str]) -> Table:
     best = max(found, key=lambda each: each[0])[1]
     if best.has_header:
         return best
-    # Rows may leave out their last cells, so the table may start above its widest row.
+    # No known header was found, so `best` is just the widest row. Consider narrower rows too,
+    # because a row may omit its last cells.
     rows = [t for (_, plain, n), t in found if plain and n > 2 and t.delimiter == best.delimiter]
     rows = rows or [best]
-    # The first row with a number is a job. The header is the line above that row with the most
-    # non-empty cells, because a title fills fewer cells.
+    # The data starts at the first row that has a number. The lines above may include a title, so
+    # take the line with the most non-empty cells as the header.
     above = list(takewhile(lambda t: not any(cell[:1].isdigit() for cell in t.first), rows))
     if not above:
         return rows[0]

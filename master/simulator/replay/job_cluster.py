@@ -1,6 +1,7 @@
 """The real master core and the real job scheduler in virtual time, with simulated agents.
 
-Messages take no time. The master's batching windows and the job scheduler's pauses still apply.
+Messages arrive instantly. Deliberate delays in the master and the job scheduler, such as batching,
+still apply.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ _UPDATE: Final = agent_pb2.Call.UPDATE
 
 
 class Round(Protocol):
-    """The output of one round of the job scheduler."""
+    """The output of one job scheduler step: streams to open, calls to send and streams to close."""
 
     @property
     def opens(self) -> Sequence[tuple[int, str | None]]: ...
@@ -86,7 +87,7 @@ def job_service(clock: Clock) -> JobService:
 
 
 def _with_ports(each: Resources) -> Resources:
-    """Add ports to an agent's resources: one for each gang leader that could run there.
+    """Add a port range to an agent's resources, because each gang's leader needs a port.
 
     The range is kept small, because extra ports slow down the replay.
     """

@@ -27,8 +27,8 @@ _TOLERANCE_S: Final = 0.001
 _IDLE_S: Final = 900.0
 # The schedule of a resource plan repeats within a week.
 _WEEK_S: Final = 7 * 86_400.0
-# The replay gives up if tasks keep being killed and none finishes. The time limit is this multiple
-# of the longest job's duration.
+# The replay gives up if tasks keep being killed and none finishes for about this many times the
+# longest job's duration.
 _MAX_RESTARTS: Final = 20
 _STANDARD: Final = ("cpus", "mem", "disk", "gpus")
 
@@ -40,7 +40,7 @@ class _Submission:
     Attributes:
         rows: The trace's row for each instance. The rows differ only in their durations.
         left: The number of instances that have not finished.
-        is_intact: Whether no member of the gang was killed since its last member started.
+        is_intact: False from the kill of a gang member until a member starts again.
         paused: The number of tasks that are paused.
         uptimes: The first start and the total running time of a service's instances, by index.
     """

@@ -13,8 +13,7 @@ from master.simulator.replay.windows import Window
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
-# A job counts as waiting only beyond this time, because starting takes a moment even on an idle
-# cluster.
+# Shorter waits are ignored, because starting a job takes a moment even on an idle cluster.
 _MIN_WAIT_S: Final = 5.0
 # Kills up to this long before a reservation starts are attributed to the reservation, because
 # preempted tasks are notified in advance and may exit early.
@@ -70,7 +69,10 @@ def reservation_result(window: Window, agent: Resources, outcome: Outcome) -> Js
 
 
 def _is_served(starts: Sequence[Start], booked: Resources, at_s: float) -> bool:
-    """Return whether a reservation's role runs all the work that fits in `booked` at `at_s`."""
+    """Return whether an advance reservation is used as fully as possible at the time `at_s`.
+
+    That is true if no waiting task or gang fits in the unused part of the `booked` resources.
+    """
     left = dict(booked.scalars)
     for start in starts:
         if start.start_s <= at_s < start.end_s:

@@ -9,7 +9,7 @@ from master.simulator.replay.trace import TraceJob
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """The start of `count` tasks of a job that then ran to their end.
+    """A record of `count` tasks of a job that started together and ran to completion.
 
     `wait_s` includes the time of earlier attempts that were killed.
     """

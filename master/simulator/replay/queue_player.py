@@ -64,8 +64,8 @@ class _Player:
             # aside for waiting jobs.
             cluster.on_tick = self._schedule
         self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
-        # Declaring demand restarts the master's rate limits, which affects jobs submitted within
-        # this time.
+        # The master rate-limits its reactions to declared demand. Declaring one job can therefore
+        # affect another job that is submitted within this time.
         self._quiet_s = options.revocation_interval_s + PUSH_INTERVAL_S
         for job in jobs:
             self.loop.at(job.submit_s, self._submit, job)
@@ -123,7 +123,7 @@ class _Player:
         return bool(ready) and ready[0].start_next()
 
     def _is_quiet(self) -> bool:
-        """Return whether the next job arrives too late to be affected by declaring demand now."""
+        """Return whether no further job is submitted within the next `_quiet_s` seconds."""
         return self._submissions[-1] > self.loop.now_s + self._quiet_s
 
     def _take_turns(self) -> None:

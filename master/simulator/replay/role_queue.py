@@ -63,8 +63,8 @@ class RoleQueue:
         self._on_start = on_start
         self._queue: deque[_Queued] = deque()
         self._numbers = itertools.count()
-        # One task ID stands for several trace tasks. `_running` has their size and count by task
-        # ID, and `_sizes` has the total count by size.
+        # Several tasks of the trace are launched as one combined task. `_running` maps its ID to
+        # their size and count. `_sizes` counts all running tasks of the trace by size.
         self._running: dict[str, tuple[Resources, int]] = {}
         self._sizes: Counter[Resources] = Counter()
         self._needs: list[Need] = []
@@ -101,16 +101,16 @@ class RoleQueue:
         return bool(self._queue) and next(self._placements(), None) is not None
 
     def start_undeclared(self) -> bool:
-        """Start the role's only job directly, if all its tasks fit and no demand is declared.
+        """Try to start the role's only queued job without first declaring it to the master.
 
-        Without competing roles, the master does not have to set resources aside for such a job.
-        Declaring the job would take longer than simulating it.
+        This shortcut speeds up the replay if no other role competes for resources. Returns False if
+        the job does not fit completely, other jobs are queued, or demand is already declared.
         """
         if len(self._queue) == 1 and not self._needs:
             for queued, counts in self._placements():
                 if sum(counts.values()) == queued.left:
-                    # Run as many allocation cycles as for a declared job, because the cycle count
-                    # decides the order of offers.
+                    # Run the allocator as if the job had been declared. The number of allocation
+                    # cycles affects the order of later offers, which this shortcut must not change.
                     self._settle()
                     self._commit(queued, counts)
                     return True
@@ -161,7 +161,8 @@ class RoleQueue:
             job, minimum = queued.job, queued.minimum
             if self._pool.room(job.each) < minimum or (gangs_only and not job.gang):
                 continue
-            # Skip a job if an equal job was refused, because the master serves equal jobs in order.
+            # Try only the first job of each size and time limit. The master serves such jobs in
+            # order, so it would refuse the later jobs too.
             if (kind := (job.each, minimum, job.limit_s)) not in refused:
                 counts = self._place(queued)
                 if sum(counts.values()) >= minimum:

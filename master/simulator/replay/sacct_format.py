@@ -100,8 +100,9 @@ def _job_rows(
 ) -> Iterator[tuple[str, list[str]]]:
     free = [at for at, key in enumerate(table.keys) if _FREE_TEXT.fullmatch(key)]
     used = [source.position for source in sources.values()]
-    # Extra delimiters in free-text columns can be dropped only if no used column is among or
-    # between those columns.
+    # A delimiter inside a free-text column gives a row extra cells, and it is unknown which column
+    # has them. Such a row can be repaired only if every used column is before the first free-text
+    # column or after the last.
     can_join = bool(free) and not any(free[0] <= at <= free[-1] for at in used)
     width = len(table.first)
     for where, cells in table.rows(notes, raw=table.delimiter == "|"):

@@ -112,7 +112,7 @@ def default_agent(jobs: Sequence[TraceJob]) -> Resources:
 
 
 def agents_with(cpus: int, each: Resources) -> int:
-    """Return the number of agents that run `cpus` one-CPU tasks."""
+    """Return how many agents of the size `each` are needed to run `cpus` one-CPU tasks."""
     return min(math.ceil(cpus / max(1, each.scalars.get("cpus", 0) // MILLI)), MAX_AGENTS)
 
 
@@ -129,8 +129,8 @@ def default_agents(jobs: Sequence[TraceJob], each: Resources) -> int:
     tasks: Counter[Resources] = Counter()
     peak = 1.0
     for _, count, shape in sorted(changes, key=lambda change: change[:2]):
-        # Also estimate the agents by task size, because tasks of one size may leave part of each
-        # agent unusable.
+        # Count the agents that the tasks of this size need. Total usage alone is too low an
+        # estimate if the tasks cannot fill an agent exactly.
         tasks[shape] += count
         peak = max(peak, tasks[shape] / max(1, count_fitting(each, shape)))
         for name, milli in shape.scalars.items():

@@ -94,7 +94,10 @@ def _summarize_part(
 
 
 def _work(spans: Iterable[tuple[TraceJob, float]]) -> dict[str, float]:
-    """Sum the resource usage of (job, seconds) pairs, in milli-units times seconds by resource."""
+    """Return the total usage of each resource by (job, run time) pairs.
+
+    Usage is a task's amount of the resource, in thousandths, multiplied by the seconds that it ran.
+    """
     sums: dict[str, float] = {}
     for job, seconds in spans:
         for name, milli in job.each.scalars.items():
@@ -129,7 +132,7 @@ def _turnaround(jobs: Sequence[TraceJob], starts: Sequence[Start]) -> Json:
 
 
 def replayed(jobs: Sequence[TraceJob], scenario: Scenario, outcome: Outcome) -> Json:
-    """Return a scenario with the summary of its replay."""
+    """Return a scenario's settings and the statistics of its replay, as JSON."""
     return {
         "name": scenario.name,
         "allocator": scenario.allocator,

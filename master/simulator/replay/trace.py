@@ -29,7 +29,7 @@ class TraceJob:
         gang: Whether the tasks must start together.
         limit_s: The time limit, which is at least the duration, or infinity.
         user: Who submitted the job, if known.
-        name: A name that the user's rows share if they are parts of one job.
+        name: The job's name, if known. Trace rows with the same user and name form one job.
         service: Whether the tasks are instances of a service, which is stopped after the duration.
         pausable: Whether the tasks may be paused, or None for the default of a job file.
         same_rack: Whether all members of a gang must run in one rack.
@@ -66,7 +66,8 @@ class Trace:
     """The jobs of a trace file.
 
     Attributes:
-        notes: The number of skipped or interpreted records by reason, or 0 for a general remark.
+        notes: Messages for the user about how the file was read, each with the number of affected
+            records. The number is 0 for a message about the whole file.
         cpus: The size of the recorded cluster, if the file states it.
     """
 

@@ -84,7 +84,7 @@ def set_directory(
     elif options.get("registry_config") and not options.get("containerizer"):
         from mesos_py.model.images import DEFAULT_WORKDIR
 
-        # Registry credentials select runc, whose default working directory is the sandbox. Keep
-        # Docker's default of "/" instead.
+        # Registry credentials change the container type from DOCKER to MESOS, which starts in the
+        # sandbox if the image has no WORKDIR. Keep Docker's default of "/" instead.
         if all(each.name != DEFAULT_WORKDIR for each in to_run.environment.variables):
             to_run.environment.variables.add(name=DEFAULT_WORKDIR, value="/")

@@ -58,13 +58,15 @@ class GangJob(Job):
         self.failures_on: Counter[str] = Counter()
         self._attempt = _Attempt()
         self._number = self._failures = 0
-        # For each port that the gang's leader has used, the number of the latest attempt that used
-        # it.
+        # Maps each port of the gang's leader to the number of the latest attempt that used it.
         self._used_ports: dict[int, int] = {}
 
     @property
     def exit_code(self) -> int:
-        """The exit code passed to `give_up`, or else that of the last attempt's first failure."""
+        """The exit code of the run.
+
+        Unless the run was aborted, this is the code of the first failure in the latest attempt.
+        """
         return self._attempt.code if self.given_up is None else self.given_up
 
     def needs(self, *, gang: bool = True, avoid: Collection[str] = ()) -> list[Need]:
@@ -94,8 +96,8 @@ class GangJob(Job):
         return tasks
 
     def _add_leader_port(self, task: TaskInfo, capacity: OfferCapacity) -> None:
-        # Use the least recently used port, so that members of an earlier attempt cannot connect to
-        # the new leader. They may still run on unreachable agents.
+        # Members of an earlier attempt may still run on unreachable agents. Choose the least
+        # recently used port, so that they do not connect to the new leader.
         spans = usable(capacity.remaining).ranges["ports"]
         free = (port for low, high in spans for port in range(low, high + 1))
         port = self._attempt.leader_port = min(free, key=lambda p: self._used_ports.get(p, -1))

@@ -68,7 +68,7 @@ def topology_of(options: Mapping[str, Any]) -> Topology | None:
 
 
 def together_of(options: Mapping[str, Any]) -> Together | None:
-    """Return the gang's settings, or None if instances fail separately. Raises InvalidValue."""
+    """Return the settings of a --together gang, or None for any other run. Raises InvalidValue."""
     from mesos_py.cli.running.job import Together
 
     if not any(map(options.get, TOGETHER_OPTIONS)):

@@ -26,8 +26,8 @@ class GangPlacement(SharedPlacement):
 
     def decide(self, view: CellView) -> Transaction | None:
         """Place the gang if it is queued. Raises InvalidValue if it exceeds the master's limits."""
-        # After a refused launch, `allowed` caps the resources to use on an agent. Cap only scalars,
-        # so that the agent's ports stay available for the gang's leader.
+        # After the master refuses a launch on an agent, `allowed` limits the resources to try
+        # there. Exempt ports from that limit, because the gang's leader needs a port.
         allowed = self._backoff.refusals.allowed
         for agent_id in allowed.keys() & view.agents.keys():
             ports = view.agents[agent_id].total.ranges

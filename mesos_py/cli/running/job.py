@@ -71,10 +71,12 @@ class Together:
 
 @dataclass(frozen=True)
 class Stopping:
-    """How instances are stopped. An empty `signal` is the image's STOPSIGNAL, or else SIGTERM.
+    """The settings for stopping instances.
 
-    If `grace_s` is None, the default grace period applies, but is cut short if it would exceed an
-    offer's `max_task_duration`.
+    Attributes:
+        signal: The stop signal. If empty, the image's STOPSIGNAL or else SIGTERM is used.
+        grace_s: The grace period, or None for the default. The default is shortened if the task
+            would otherwise outlast an offer's `max_task_duration`.
     """
 
     signal: str = ""
@@ -197,7 +199,7 @@ class Heard:
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
         pause_changed: The task was paused or resumed, as `text` says.
-        conflict: A message if the task is the first to run another image digest than the job.
+        conflict: A message about the first task whose image digest differs from the job's digest.
     """
 
     instance: Instance
@@ -275,7 +277,7 @@ class Job:
 
     @property
     def avoidance_reason(self) -> str:
-        """A message that names the hosts that queued retries avoid, or "" if they avoid none."""
+        """A message that lists the hosts avoided by queued retries, or "" if there are none."""
         hosts = [self._failed_hosts[each] for avoided in self.groups() for each in avoided]
         return describe_avoided(hosts) if hosts else ""
 
@@ -381,18 +383,18 @@ class Job:
         self._queue.regroup(self._avoided)
 
     def _avoided(self, instance: Instance) -> frozenset[str]:
-        # A retry may wait indefinitely for an agent that this job's other instances occupy. Allow
-        # that only for the last retry, or once some instance has ended. Until then, the running
-        # instances may never exit: they may be servers, or be waiting for this instance.
+        # A `patient` retry waits without a timeout for an agent that this job's other instances
+        # occupy. That is risky, because those instances may be servers or be waiting for this
+        # instance. Take the risk only for the last retry, or once some instance has ended.
         last = instance.attempt == self.spec.retries
         patient = not self._gang and (last or self._counts[Stage.ENDED])
         occupied = self._occupied if patient else ()
         return self._avoidance.avoided(instance.index, self._now_s, self._suitable, occupied)
 
     def launch_group(self, offer: Offer, avoided: frozenset[str], count: int) -> list[TaskInfo]:
-        """Assign `count` queued instances that avoid the agents in `avoided` to an offer.
+        """Build tasks on an offer for `count` queued instances, which must all fit.
 
-        The offer must have room for the instances.
+        The instances are taken from the group that avoids exactly the agents in `avoided`.
         """
         capacity = OfferCapacity(offer)
         return [self._launch(self._queue.pop(avoided), capacity) for _ in range(count)]
@@ -490,8 +492,9 @@ class Job:
     def _add_limits(self, task: TaskInfo, capacity: OfferCapacity) -> None:
         spec, offer, maintenance = self.spec, capacity.offer, capacity.maintenance
         limit_s = min(spec.time_limit_s or math.inf, self.cutoff_s())
-        # Drop a limit that comes only from --timeout if it overlaps maintenance, because the master
-        # would refuse the task. --failover-timeout still ends an abandoned task.
+        # If the limit comes only from --timeout and overlaps the agent's maintenance, set no limit.
+        # The master would refuse the task otherwise. If the client dies, --failover-timeout still
+        # ends the task.
         if not spec.time_limit_s and maintenance.excludes(self.wall_s(), limit_s + spec.grace_s):
             limit_s = math.inf
         if limit_s < math.inf:
@@ -699,7 +702,10 @@ class OfferCapacity:
         self.tasks: list[TaskInfo] = []
 
     def fits(self, spec: Spec, reserved: bool) -> bool:
-        """Return whether an instance fits. With `reserved`, it must also use reserved resources."""
+        """Return whether an instance fits in the rest of the offer.
+
+        If `reserved` is true, also require that the instance would use some reserved resources.
+        """
         if reserved:
             taken = take_any(self.remaining, spec.each) if self.remaining.has_reserved else None
             if taken is None or not taken.has_reserved:

@@ -14,7 +14,7 @@ T = TypeVar("T")
 class ReadyQueue(Generic[T]):
     """A queue of items, grouped by the set of agents that each item avoids.
 
-    The groups avoid a scan of all items for every offer.
+    With this grouping, finding an item for an offer does not require scanning all items.
     """
 
     def __init__(self, items: Iterable[T]) -> None:
@@ -37,7 +37,11 @@ class ReadyQueue(Generic[T]):
         self._count += 1
 
     def group_for(self, agent_id: str) -> frozenset[str] | None:
-        """Return a group that may use the agent, or None. Groups that avoid agents go first."""
+        """Return the key of a group of items that may run on the agent, or None.
+
+        A group's key is the set of agents that its items avoid. Groups that avoid some agents are
+        preferred, because they have fewer alternatives.
+        """
         allowed = (avoided for avoided in self._avoiding if agent_id not in avoided)
         return next(allowed, NO_AGENTS if self._anywhere else None)
 

@@ -70,7 +70,7 @@ LAST_RESORT_S: Final = 1.0
 # How often to check whether a gang is too large for the cluster. The interval gives agents that
 # start together time to register.
 TOO_LARGE_S: Final = 1.0
-# Reconnect well within a short --failover-timeout, even if several addresses have to be tried.
+# Cap the backoff, so that the client can try several masters within a short --failover-timeout.
 _TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
 
 
@@ -258,7 +258,7 @@ class Runner:
                 self._info(f"if this command is killed, tasks stay for --failover-timeout: {error}")
 
     def _review(self) -> None:
-        """Tell the job which agents are large enough for a retry. Repeats while any retry waits."""
+        """Update the agents that waiting retries avoid, and schedule the next update if needed."""
         job, loop, shared = self._job, asyncio.get_running_loop(), self._settings.shared
         if self._review_timer is not None:
             self._review_timer.cancel()

@@ -52,7 +52,7 @@ class SharedPlacement:
     """The placement of one job through transactions, with one transaction in flight at a time.
 
     Attributes:
-        wait_reason: Why a gang does not fit, if the master cannot know.
+        wait_reason: Why the gang does not fit, for causes that the master cannot report.
         too_large: Why a gang that has not started would not fit even if its agents were idle.
         preempting: Whether the open transaction requires preempting running tasks.
         warning: A warning for the user about the agents, or "".
@@ -100,10 +100,10 @@ class SharedPlacement:
 
     @property
     def _is_pinned(self) -> bool:
-        """Whether queued gang members are tied to the attribute value of the earlier placement.
+        """Whether queued gang members should return to the gang's rack or other attribute value.
 
-        This happens without --together, when other members still run or when failed members are
-        retried individually.
+        This applies to a gang without --together, while other members still run or failed members
+        are retried individually.
         """
         job = self._job
         return bool(job.queued and (job.live or any(job.groups())))
@@ -256,7 +256,8 @@ class SharedPlacement:
             raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
 
     def _add_gang_variables(self, transaction: Transaction) -> None:
-        # Without --together, add no leader port or peers file, which would restrict placement.
+        # A gang without --together gets only environment variables. An extra leader port or a peers
+        # file would restrict where the gang can run.
         job = self._job
         port = next(iter(job.instances[0].ports), None)
         layout = GangLayout(job.members(), job.spec.each, leader_port=port)
@@ -333,8 +334,8 @@ class SharedPlacement:
             )
         else:
             order = sorted(slots, key=lambda each: (tiers[each], best_fit(rooms[each]), each))
-        # Truncate the agent list only if all queued instances avoid the same agents. Otherwise a
-        # retry might be unable to use any agent that is left.
+        # Keep only as many agents as the instances need. Skip this if the instances avoid different
+        # agents, because a retry might avoid every agent in the shortened list.
         if len(job.groups()) <= 1:
             order = order[:limit] if job.spec.spread else _first_with_room(order, slots, limit)
         offers = [offer_of(view.agents[each], rooms[each]) for each in order]

@@ -13,7 +13,7 @@ from mesos_py.base.human_units import format_size
 from mesos_py.errors import Refused
 from mesos_py.model.task_input import MAX_CHUNK_BYTES
 
-# How much of a pipe is kept for instances that are slower, start later or are retried.
+# How much piped input is buffered for instances that read slowly, start late or are retried.
 KEEP_BYTES: Final = 256 << 20
 _MEMORY_BYTES: Final = 4 << 20
 

@@ -16,7 +16,8 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
 
-# Limits stdin forwarding, because each instance needs its own calls to the master.
+# The maximum number of instances with `-i`. Each instance's stdin needs separate calls to the
+# master.
 MAX_STDIN_INSTANCES: Final = 1000
 DEFAULT_SHELL: Final = ("command -v bash >/dev/null && exec bash; exec sh",)
 
@@ -55,7 +56,7 @@ def forwards_stdin(options: dict[str, Any]) -> bool:
 def with_terminal(
     to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
 ) -> ContainerInfo | None:
-    """For `-t`, add TERM to the command and return the container with a terminal."""
+    """Return the container to use. With `-t`, give it a terminal and set TERM for the command."""
     pipe = options.get("pipe")
     if not options.get("tty"):
         if pipe is False and options.get("interactive"):

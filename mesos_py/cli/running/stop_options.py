@@ -38,7 +38,7 @@ _OPTIONS: Final = (
 
 
 def stop_options(command: _Command) -> _Command:
-    """Add the options that control how instances are stopped to a command."""
+    """Decorate a command with the options that control how instances are stopped."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command

@@ -23,12 +23,15 @@ class Topology(NamedTuple):
     def groups(
         self, agents: Iterable[CellAgent], slots: Callable[[CellAgent], int], members: int
     ) -> list[list[CellAgent]]:
-        """Group agents by attribute value. Return the groups that fit the gang, tightest first."""
+        """Group agents by attribute value, and return the groups that can hold the gang.
+
+        The group with the least spare room comes first.
+        """
         rows = ((agent, self.value_of(agent), n) for agent in agents if (n := slots(agent)))
         return tightest_groups(rows, members)
 
     def room(self, agents: Iterable[CellAgent], slots: Callable[[CellAgent], int]) -> int:
-        """Return the most members that fit on agents that share one attribute value."""
+        """Return the size of the largest gang that fits on agents with the same attribute value."""
         return most_in_one_group((agent, self.value_of(agent), slots(agent)) for agent in agents)
 
     def missing_from(self, agents: list[CellAgent]) -> str:

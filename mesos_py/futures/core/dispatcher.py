@@ -59,7 +59,10 @@ class _Worker:
 
 
 class Dispatcher:
-    """The waiting calls and the ready workers. Ignores events about unknown calls and workers."""
+    """A queue that assigns function calls to workers.
+
+    Events about unknown calls and workers are ignored.
+    """
 
     def __init__(self) -> None:
         self._waiting: dict[int, Call] = {}
@@ -105,7 +108,7 @@ class Dispatcher:
             worker.leaving = True
 
     def disconnected(self, name: str, now_s: float) -> None:
-        """Mark a worker as disconnected. It keeps its calls until `lost` gives the cause."""
+        """Mark a worker as disconnected. Its calls stay assigned to it until `lost` is called."""
         if worker := self._workers.get(name):
             worker.leaving, worker.disconnected_s = True, now_s
 
@@ -124,7 +127,7 @@ class Dispatcher:
     def returned(self, name: str, call_id: int, now_s: float) -> bool:
         """Requeue a call that a worker handed back unstarted.
 
-        Returns True if no earlier worker can have started the call either.
+        Returns True if the call has certainly never started on any worker.
         """
         if (call := self._take(name, call_id, now_s)) is None:
             return False

@@ -20,16 +20,16 @@ from mesos_py.v1.types_pb2 import TASK_FINISHED, TaskStatus
 MAX_WORKERS: Final = 2000
 WARN_AFTER_S: Final = 10.0
 _WARN_EVERY_S: Final = 60.0
-# The failover timeout: how long the master keeps the workers of a suspended or disconnected client.
-# A killed client's framework delays agent drains until this timeout expires. The long timeout is
-# therefore used only while a call has been running for over LONG_CALL_S.
+# The normal and the long failover timeout: how long the master keeps the workers of a disconnected
+# client. If the client was killed, its framework delays agent drains until the timeout expires. The
+# long timeout is therefore used only to protect a call that has run for over LONG_CALL_S.
 FAILOVER_S: Final = 600.0
 _LONG_FAILOVER_S: Final = 86400.0
 LONG_CALL_S: Final = 300.0
-# After a suspension, the client may take this long to learn that its framework is gone.
+# After a suspended client resumes, it may take this long to learn that its framework was removed.
 _RECONNECT_S: Final = 120.0
-# Calls count as blocked after waiting this long for a worker. Launching a worker on free resources
-# takes less time.
+# Calls count as blocked after waiting this long for a worker. If the cluster had free resources, a
+# worker would have been launched by then.
 _BLOCKED_AFTER_S: Final = 0.5
 _RULES: Final = PoolRules(
     # Allow extra members, so that replacements can start while lost workers still count towards the
@@ -109,8 +109,8 @@ class CallPool(ExecutorPool):
             self._overdue = False
             return
         self._overdue = now_s >= self._starved_since_s + _BLOCKED_AFTER_S
-        # Start the timeout when `obstacle` first reports a problem, and not when the calls began to
-        # wait. The client may have been suspended in between.
+        # Count `agent_timeout` from when this client first sees that no worker can run. Counting
+        # from the start of the wait would include time in which the client was suspended.
         self._obstacle_since_s = min(self._obstacle_since_s, now_s) if self.obstacle() else math.inf
 
     @property
@@ -146,7 +146,7 @@ class CallPool(ExecutorPool):
         return True
 
     def timed_out(self, now_s: float) -> bool:
-        """Return whether `obstacle` has reported a problem for longer than `agent_timeout`."""
+        """Return whether calls have waited over `agent_timeout` while no worker could run."""
         return self._overdue and now_s > self._obstacle_since_s + self._agent_timeout_s
 
     def _take(self, available: Resources) -> Resources | None:

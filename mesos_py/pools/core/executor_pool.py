@@ -137,13 +137,14 @@ class ExecutorPool:
     def set_suitable(self, agent_ids: Collection[str] | None) -> None:
         """Set the agents that are large enough for an executor, or None if they are unknown."""
         self._suitable = agent_ids
-        # Once any executor has registered, failed launches are retried without limit. A launch then
-        # has no reason to wait long for an agent without failures.
+        # Until an executor has registered, only a limited number of launches may fail, so a retry
+        # waits for another suitable agent. Afterwards there is no limit, and None keeps that wait
+        # short.
         self._pool.suitable = None if self._joined else agent_ids
 
     @property
     def wants_suitable(self) -> bool:
-        """Whether the pool depends on regular `set_suitable` calls."""
+        """Whether the pool is retrying after a failure, and needs `set_suitable` updates."""
         return bool(self._unwanted or (self._failed_starts and not self._joined))
 
     def rescinded(self, offer_id: str) -> None:
@@ -200,7 +201,10 @@ class ExecutorPool:
         return PoolCommands(leaving=[m.task_id for m in self._pool if m.agent_id == agent_id])
 
     def avoid(self, agent_id: str, until_s: float) -> None:
-        """Exclude an agent from the declared demand, because its offers would be declined."""
+        """Tell the master not to free resources for this pool on an agent, until `until_s`.
+
+        Use this for an agent whose offers the caller would decline.
+        """
         self._pool.avoid(agent_id, until_s)
 
     def drop(self, executor_id: str, now_s: float) -> PoolCommands:
@@ -294,7 +298,7 @@ class ExecutorPool:
         return executor_id in self._pool
 
     def _needed(self, now_s: float) -> int:
-        """Return the pool size for which the master may preempt other frameworks' tasks."""
+        """Return how many executors to demand from the master, which may preempt tasks for them."""
         return self._wanted
 
     def _launch_target(self, now_s: float) -> int:
@@ -306,7 +310,10 @@ class ExecutorPool:
         return take_any(available, self.shape.resources)
 
     def _retry_target(self) -> int:
-        """Return the pool size needed for `request_elsewhere`, or 0 if no request can be met."""
+        """Return the pool size needed to have one executor outside the `_unwanted` agents.
+
+        Returns 0 if no agent is unwanted, or if no other suitable agent is known.
+        """
         if not self._unwanted or self._unwanted.issuperset(self._suitable or ()):
             return 0
         return 1 + sum(

@@ -97,9 +97,9 @@ class Pool:
     All times are seconds on one monotonic clock.
 
     Attributes:
-        suitable: The agents that are large enough for a member. After a failed launch, the next
-            launch waits for another of these agents. If None, the launch waits only long enough for
-            an idle agent to be offered.
+        suitable: The agents that are large enough for a member, or None if they are unknown. After
+            a launch fails, the pool waits for an offer from another suitable agent. With None, the
+            pool waits only a few seconds for such an offer.
     """
 
     def __init__(self, rules: PoolRules) -> None:
@@ -283,7 +283,7 @@ class Pool:
         return all(member.agent_id != agent_id for member in self._members.values())
 
     def avoid(self, agent_id: str, until_s: float) -> None:
-        """Include an agent in `avoided` until `until_s`, because the caller declines its offers."""
+        """Record that the caller will decline an agent's offers until `until_s`; see `avoided`."""
         self._avoided_until_s[agent_id] = until_s
 
     def avoided(self, now_s: float) -> frozenset[str]:
@@ -369,7 +369,11 @@ class Pool:
 def held_needs(
     name: str, members: Iterable[Member], *, service: bool = False, preemptible: bool = False
 ) -> list[Need]:
-    """Describe running pool members as `Need` objects. Declare these before any waiting work."""
+    """Return the resource demand of running pool members, with one `Need` per size.
+
+    List these entries before the entries for waiting work, because the master matches a framework's
+    resources to its demand in order.
+    """
     sizes = Counter(member.size for member in members)
     return [
         Need(name, size, count, service=service, preemptible=preemptible)

@@ -47,7 +47,10 @@ def role_grants(roles: Sequence[str]) -> Grants:
 
 
 def reservation_grants(principal: str, roles: Sequence[str]) -> Grants:
-    """Allow creating reservations and volumes in `roles`, and removing the principal's own."""
+    """Allow a principal to create reservations and volumes in `roles`.
+
+    The principal may also remove the reservations and volumes that it created.
+    """
     return {Action.RESERVE_RESOURCES: roles, **volume_grants(principal, roles)}
 
 

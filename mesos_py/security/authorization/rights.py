@@ -68,8 +68,8 @@ def is_named(acls: Mapping[str, Any], principal: str) -> bool:
 def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None = None) -> None:
     """Remove the rights in `unwanted` from a principal, or all its rights if `unwanted` is None.
 
-    If `unwanted` maps an action to None, that selects the action's rules for ANY object. Denying
-    rules and the rights of other principals do not change.
+    `unwanted` maps each action to the objects to remove, or to None to remove the grant for ANY
+    object. Denying rules and the rights of other principals do not change.
     """
     for action in Action if unwanted is None else unwanted:
         key, kept = OBJECT_KEY[action], []
@@ -94,7 +94,10 @@ def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None 
 
 
 def rules_allowing(acls: Mapping[str, Any], principal: str, grants: Grants | None) -> list[str]:
-    """Return the rules that give the principal any right in `grants`. None means all rights."""
+    """Return the ACL rules that give the principal any right in `grants`.
+
+    If `grants` is None, return the rules that give the principal any right at all.
+    """
     authorizer, rights = authorizer_of(acls), rights_of(acls, principal)
     if grants is None:
         return list(dict.fromkeys(rule for each in rights.values() for rule in each.rules))

@@ -7,11 +7,11 @@ from mesos_py.security.caller import Caller
 
 
 def reserves_with_volume(caller: Caller) -> bool:
-    """Return whether the right to create or grow a job's volume covers reserving its disk.
+    """Return whether a job may reserve its volume's disk without the `reserve_resources` right.
 
-    A volume's disk is checked against the role's quota, so jobs do not need `reserve_resources`.
-    That permission would allow reserving any amount of any resource. In a permissive policy,
-    however, the lack of `reserve_resources` is a deliberate denial.
+    Under a default-deny policy, the right to create or grow the volume is enough, because the
+    role's quota limits the disk. Granting `reserve_resources` would allow any amount of any
+    resource. Under a permissive policy, that right is missing only if it was deliberately denied.
     """
     return not caller.policy.authorizer.permissive
 

@@ -38,7 +38,8 @@ class State(NamedTuple):
 
     # The default master address for new identities.
     master: str = ""
-    # The principals that have had a credential revoked. A revoked token leaves no other trace.
+    # The principals that have had a credential revoked. They are recorded here because revoking a
+    # token deletes its entry from the policy.
     revoked: tuple[str, ...] = ()
     # The most recently started stage of a CA rotation, and whether that stage finished.
     stage: Stage | None = None

@@ -42,9 +42,10 @@ def is_daemon(principal: str) -> bool:
 
 
 def current_membership(principal: str, revoked: Container[int]) -> int:
-    """Return the first unrevoked number in an agent's sequence of membership numbers.
+    """Return an agent's membership number, which all of its certificates carry.
 
-    All certificates of the agent carry this number, so revoking the number revokes them all.
+    Revoking the number revokes all of these certificates. The agent's name determines a sequence of
+    numbers, and the result is the first number that is not revoked.
     """
     digests = (hashlib.sha256(f"{n} {principal}".encode()).digest() for n in itertools.count())
     numbers = (int.from_bytes(each[:16]) for each in digests)

@@ -37,7 +37,10 @@ def is_due(certificate: x509.Certificate, moment: datetime.datetime) -> bool:
 
 
 class Renewal:
-    """The renewal of a daemon's certificate file. `obtain` blocks and returns a new PEM chain."""
+    """A renewer of a daemon's certificate file.
+
+    `obtain` is a blocking function that returns a new certificate chain in PEM form.
+    """
 
     def __init__(self, path: Path, obtain: Callable[[], bytes]) -> None:
         self._path = path

@@ -34,8 +34,8 @@ class JoinToken:
     # The ZooKeeper server ID of each master's host.
     master_ids: Mapping[str, int]
     ca: str
-    # A key and its certificate. An agent signs its certificate request with them. In a master's
-    # token, they are the master's intermediate CA.
+    # A private key and its certificate. In an agent's token, the key signs the agent's certificate
+    # request. In a master's token, the pair is that master's intermediate CA.
     credential: str = field(repr=False)
     created_s: float
     expires_s: float

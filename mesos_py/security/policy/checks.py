@@ -29,7 +29,7 @@ def lockout(author: str | None, why: str) -> InvalidValue:
 
 
 def is_of_replaced_directory(applied: Revocations, files: Revocations) -> bool:
-    """Return whether a server's files come from a newer security directory than the policy.
+    """Return whether the local files and the applied policy come from unrelated mesos-py CAs.
 
     That happens when `security init` is run again. A CA rotation does not count, because it keeps
     the old CA's revocation list.

@@ -73,9 +73,10 @@ class PolicyDirectory:
         return backups
 
     def remember(self, text: PolicyText) -> None:
-        """Add a policy's digests to the directory's history.
+        """Record a policy's digests in the history of this directory's contents.
 
-        Errors are ignored, because a missing entry only makes `security apply` stricter.
+        Errors are ignored, because a missing entry is safe: at worst, `security apply` takes the
+        directory for an outdated copy and refuses to apply it.
         """
         with contextlib.suppress(InvalidValue, OSError):
             known = self._known()

@@ -31,9 +31,10 @@ FORMAT: Final = 1
 
 
 class PolicyKeeper:
-    """An installer of the leader's policy revisions in a daemon's `Guard`. Use on the event loop.
+    """The part of a daemon that applies and caches the security policy from the leader.
 
-    A daemon without ACLs ignores revisions, because its clients may have no credentials.
+    A daemon without ACLs ignores that policy, because its clients may have no credentials. Use this
+    class only on the event loop.
     """
 
     def __init__(self, guard: Guard, work_dir: Path | None = None) -> None:
@@ -44,14 +45,14 @@ class PolicyKeeper:
         self.revision = sec.Revision()
         self.text = PolicyText()
         self._lists = Revocations()
-        # The baseline for detecting local edits: each policy file's digest when the file last
-        # matched the cluster's policy, or was superseded by that policy.
+        # The digest of each local policy file, for detecting edits. A digest is updated when the
+        # file matches the cluster's policy, or when a new policy supersedes the file.
         self._seen: dict[str, str] = {}
         self._failure = self._rejection = self._problem = ""
         self._status = sec.Status()
-        # Called when the files, the revision or the status may have changed. On the leader, the
-        # callback returns true while a new revision is being stored, because that revision will
-        # resolve any local edits.
+        # A callback for possible changes to the local files, the policy revision or the status. A
+        # true result suppresses the report of policy problems. The leader returns true while it
+        # stores a new revision, which will resolve any local edits.
         self.on_change: Callable[[], object] = lambda: None
         if self.enabled:
             self._load()
@@ -134,8 +135,8 @@ class PolicyKeeper:
                 self._seen.update(matching)
                 self._save()
         problem = self._failure
-        # An edited CRL file is normally not reported, because local revocation lists apply in
-        # addition to the cluster's policy.
+        # Report local edits that have no effect. A local revocation list (CRL) always takes effect,
+        # so report an edited CRL only if the leader refused to apply it to the cluster.
         ignored = [name for name in self.edited() if name != "crl" or self._rejection]
         if ignored and not problem:
             why = self._rejection or "run `mesos-py security apply`"

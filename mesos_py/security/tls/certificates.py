@@ -297,7 +297,10 @@ def common_name(certificate: x509.Certificate) -> str:
 
 
 def principal_of(certificate: x509.Certificate) -> str:
-    """Return the common name, or else the URI, or else the DNS name. Return "" if ambiguous."""
+    """Return a certificate's principal: its common name, or else its URI or DNS name.
+
+    Returns "" if the name is missing or ambiguous.
+    """
     if certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
         return common_name(certificate)
     if (alternatives := _alternative_names(certificate)) is None:

@@ -30,7 +30,12 @@ _CACHED_AUTHORITIES: Final = 256
 
 
 class _ReadChain(bytes):
-    """A client's encoded certificate chain, with its cached verification against `authorities`."""
+    """A client's encoded certificate chain, with the cached result of verifying the chain.
+
+    Attributes:
+        authorities: The CAs that were trusted at the time of the verification.
+        peer: The result of the verification.
+    """
 
     authorities: tuple[x509.Certificate, ...]
     peer: PeerCertificate

@@ -45,8 +45,8 @@ class Revocations:
     def __init__(self, lists: Iterable[RevocationList] = ()) -> None:
         self.lists = tuple(lists)
         self.entries = frozenset(entry for each in self.lists for entry in each.entries)
-        # The serial numbers revoked by any mesos-py CA. The issuer is dropped because an agent's
-        # revoked membership number must stay revoked after a CA rotation.
+        # The serial numbers that any mesos-py CA has revoked. The issuer is ignored, so that a
+        # revoked agent stays revoked after a CA rotation; see `joining.members`.
         self.own_serials = frozenset(
             serial for each in self.lists if each.is_own for _, serial in each.entries
         )

@@ -113,7 +113,7 @@ def _fetch_explanations(
 
 
 def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Framework]:
-    """Return why a job is waiting before it requests resources, such as for a job dependency."""
+    """Return the job scheduler's reasons for holding back a job, such as a dependency."""
     from mesos_py.model.job_requests import content_of, make_request
     from mesos_py.v1.operator_pb2 import Response
 

@@ -25,7 +25,8 @@ from mesos_py.v1 import operator_pb2 as op
 Record: TypeAlias = op.Response.GetAgents.Agent
 
 MAX_PARALLEL: Final = 64
-# The limits of GET_USAGE: its longest timeout, and how many agents the leader calls at once.
+# The leader calls agents to answer GET_USAGE. These constants mirror its maximum timeout per agent,
+# and the number of agents that it calls at once.
 _MAX_CALLBACK_S: Final = 30.0
 _CALLBACK_BATCH: Final = 100
 _NO_PORT: Final = Unknown(
@@ -88,7 +89,7 @@ class Survey:
             return ()
 
     def _find_http_port(self, master: Master, others: Sequence[Master]) -> Master:
-        """Inspect a standby again if its unknown HTTP port was reported by another master."""
+        """If a standby's HTTP port is unknown, inspect it again on the port that others report."""
         if master.probe.metrics is _NO_PORT:
             for candidate in (each for other in others for each in other.probe.candidates):
                 if candidate.address == master.address:

@@ -43,7 +43,10 @@ class Candidate(NamedTuple):
 
 @dataclass(frozen=True)
 class Probe:
-    """The answers of a daemon's HTTP port. `expires_s` is None without TLS."""
+    """The data that `doctor` read from a daemon's HTTP port.
+
+    `expires_s` is the expiry time of the daemon's certificate chain, or None without TLS.
+    """
 
     clock: Offset | Unknown
     expires_s: float | Unknown | None

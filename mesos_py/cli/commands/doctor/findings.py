@@ -32,7 +32,7 @@ class Finding(NamedTuple):
 
 
 def exit_code(findings: Sequence[Finding]) -> Exit:
-    """Return 1 for any problem, or else 5 if a check could not run."""
+    """Return 1 if a check found a problem, else 5 if a check could not run, and otherwise 0."""
     statuses = {each.status for each in findings}
     if Status.PROBLEM in statuses:
         return Exit.NEGATIVE

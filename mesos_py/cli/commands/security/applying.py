@@ -89,7 +89,7 @@ def _apply(directory: Path, master: str | None, wait_s: float, *, force: bool = 
         expected = {row["id"] for row in _agents(client) if row["state"] == "connected"}
         summary = _replace(client, directory, text, force=force)
         files.remember(text)
-        # A leader that reads this directory may have applied the change by itself.
+        # Nothing has changed if the leader reads this directory and has already loaded the edits.
         changed = f"changed {', '.join(summary.changed)}" if summary.changed else "already loaded"
         click.echo(f"The leader enforces policy version {summary.revision.version} ({changed}).")
         started_s = time.monotonic()

@@ -196,10 +196,10 @@ def _for_managed_cluster(name: str, asked: Selection, *, is_tenant: bool) -> Sel
 
 
 def _is_tenant(authority: Authority, name: str, *, adds_role: bool) -> bool:
-    """Return whether the principal is already a tenant.
+    """Return whether the principal already has the rights that this command does not add.
 
-    A tenant has a role and a Unix user. If a role is being added, check for the right to run tasks
-    as a user. Otherwise check for the right to a role.
+    A tenant needs both a role and a Unix user. If the command adds a role, check for the right to
+    run tasks as a user. Otherwise check for the right to a role.
     """
     action = Action.RUN_TASKS if adds_role else Action.REGISTER_FRAMEWORKS
     is_named = rights.is_named({action: authority.acls().get(action, [])}, name)

@@ -72,7 +72,8 @@ class Selection(NamedTuple):
             roles = self.roles or (reservable and reservable.objects) or ["*"]
             unwanted = dict(grants.reservation_grants(name, roles))
             if self.roles:
-                # Keep these two rights, which also cover the principal's other roles.
+                # Keep these two rights, because they are not granted per role. The principal may
+                # still need them for reservations in other roles.
                 del unwanted[Action.UNRESERVE_RESOURCES], unwanted[Action.DESTROY_VOLUMES]
             found["--reserve"] = unwanted
         for option, key, values in (
@@ -87,10 +88,10 @@ class Selection(NamedTuple):
 
 
 def update_defaults(authority: Authority, name: str, asked: Selection) -> Defaults:
-    """Give an identity a default role and user that its rights allow, and return its defaults.
+    """Choose, store and return an identity's default role and user.
 
-    The order of preference is: the requested values, the previous default, and the value that the
-    ACLs allow if they allow exactly one.
+    Each default must be allowed by the ACLs. A requested value is preferred, and then the previous
+    default. Failing that, if the ACLs allow exactly one value, that value is used.
     """
     acls, before = authority.acls(), authority.defaults_of(name)
     held, authorizer = rights.rights_of(acls, name), rights.authorizer_of(acls)

@@ -220,8 +220,8 @@ def _undo(agent: Daemon, *, force: bool) -> None:
         finally:
             host.remove(drop_in)
         if (agent.work_dir / "checkpoint.sqlite").exists():
-            # A remaining checkpoint means that the agent was not running when it was told to stop.
-            # Clean up its tasks and its agent ID.
+            # The agent left its checkpoint behind, for example because it was not running. Clean up
+            # its tasks and its agent ID.
             flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
             host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
     agent.uninstall()

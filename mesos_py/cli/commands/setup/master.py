@@ -155,8 +155,8 @@ def _own_ip(name: str) -> str:
             f"or behind NAT, add --set advertise-ip={resolved[0]}"
         )
         raise InvalidValue("master", name, reason)
-    # The name may resolve only to loopback: Debian maps it to 127.0.1.1. Peers connect by name, so
-    # any address of this host can be advertised.
+    # The name resolves to loopback here, as on Debian, which maps the host name to 127.0.1.1. Peers
+    # connect by name, so any address of this host can be advertised.
     ipv4 = (e.address for e in entries if e.family == socket.AF_INET and e.address in own)
     return resolved[0] if is_loopback(name) else next(ipv4, resolved[0])
 

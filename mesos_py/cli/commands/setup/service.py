@@ -98,7 +98,7 @@ class Service:
         return self._needs_restart or not self.is_active
 
     def start(self) -> None:
-        """Enable the service, and start or restart it unless it runs with the current files."""
+        """Enable and start the service. Restart a running service only if its files changed."""
         if self._properties().get("UnitFileState") != "enabled":
             self.host.run("systemctl", "enable", self.name)
         if self.will_start:

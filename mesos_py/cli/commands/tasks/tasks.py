@@ -155,7 +155,10 @@ def _fill_hostnames(client: OperatorClient, listed: list[dict[str, Any]]) -> Non
 
 
 def _fill_users(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
-    """Fill in the framework's user for tasks that have no user. As in Mesos, the API omits it."""
+    """Give each task without a user the user of its framework.
+
+    As in Mesos, the API reports a user only for a task that sets its own.
+    """
     from mesos_py.cli import find
 
     if unnamed := [row for row in listed if row["user"] is None]:
