@@ -61,7 +61,7 @@ class Simulation:
         self._core.closed(stream, reason)
 
     def next_s(self) -> float | None:
-        """Return the time at which `step` has work to do."""
+        """Return the time at which to call `step` next, or None if nothing is pending."""
         return self._core.next_s()
 
     def step(self) -> Effects:

@@ -63,8 +63,8 @@ EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
 # Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
-# Filter duration for offers that fit only some ranks. The master ignores the filter once all ranks
-# fit.
+# The offer filter duration when the job declines offers that fit only some of its ranks. The master
+# ignores the filter once all ranks fit.
 PARTIAL_REFUSE_S: Final = 2.0
 KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
@@ -219,7 +219,8 @@ class Runner:
         gathering = self._shared is None and self._gathering
         for offer in offers:
             if not gathering:
-                # Set no filter while the job waits, or the master would rule out this agent.
+                # With shared scheduling, a waiting job declines all offers. Set no offer filter
+                # then, or the master would conclude that the ranks cannot run on this agent.
                 self._client.decline_offers(offer, 0.0 if self._gathering else REFUSE_S)
                 continue
             period, agent = maintenance_in(offer), self._agents.get(offer.agent_id.value)
@@ -289,8 +290,8 @@ class Runner:
 
     def _on_needs(self, response: Event.Needs) -> None:
         granted = sum(each.count for each in response.accepted)
-        # The job may have lowered its own request. Only a response with a message means that the
-        # master reduced the request.
+        # Fewer slots are also granted when the job lowers its own request. The master adds a
+        # message only if the master itself cut the request, which means that the job is too large.
         trimmed = response.message and granted < self._settings.request.slots
         if trimmed and self._attempt is None:
             self._finish(JobResult(TOO_LARGE, response.message))

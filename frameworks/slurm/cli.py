@@ -1,4 +1,4 @@
-"""`mesos-py slurm`."""
+"""The `mesos-py slurm` command, which installs the Slurm-compatible commands."""
 
 import os
 import shlex

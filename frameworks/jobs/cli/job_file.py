@@ -121,8 +121,8 @@ def _job_files(directory: Path) -> tuple[list[str], list[str]]:
             jobs.append(file)
         elif not is_named or is_job.get(file):
             warnings.append(f"{file} is among the files of a job, so it is not applied as a job")
-    # Sort likely job files first. An invalid job's data files are not recognized as data, and their
-    # errors must not hide the job's own error.
+    # Sort likely job files first, so that their errors are reported first. If a job file is
+    # invalid, its TOML data files are mistaken for jobs and cause misleading errors.
     return sorted(jobs, key=lambda file: not is_job.get(file, True)), warnings
 
 

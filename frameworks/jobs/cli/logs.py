@@ -174,7 +174,11 @@ class JobLogs:
 
     @contextlib.contextmanager
     def _writer(self, task: LogTask, sink: _Sink) -> Iterator[Callable[[bytes | Gap], None]]:
-        """Yield a function that prints a task's output. Report read errors from the block."""
+        """Yield a function that prints a task's output.
+
+        If the `with` block fails to read the output, report the error and continue. An unreachable
+        master still raises MasterUnreachable.
+        """
         title = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
         lines = Prefixed(f"{title} | ".encode())
 

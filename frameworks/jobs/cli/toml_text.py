@@ -96,7 +96,7 @@ def stray_fields(job: object, headers: set[str]) -> list[str]:
     """Warn about top-level job fields that were written below a header such as `[env]`.
 
     TOML puts such a field into the header's table, which accepts any key. Raises InvalidValue if
-    the value's type does not suit the table either.
+    the value also has the wrong type for that table.
     """
     from frameworks.jobs.core.spec.job import fields_of
 

@@ -162,7 +162,10 @@ def wait(
 
 
 class _Reporter:
-    """A printer of a job's progress, wait reasons and task failures that omits repeats."""
+    """A printer of a job's progress, wait reasons and task failures.
+
+    Unchanged messages are not printed again.
+    """
 
     def __init__(self, name: str, explainer: Explainer) -> None:
         self._name, self._explainer = name, explainer

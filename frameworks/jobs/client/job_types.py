@@ -84,7 +84,10 @@ class Update:
 
 @dataclass
 class Job:
-    """A job. `tasks` and the later fields are complete only in the result of `JobClient.status`."""
+    """A job's summary or full status.
+
+    Only `JobClient.status` fills in all the fields from `tasks` on.
+    """
 
     name: str
     type: Literal["service", "batch", "system"]

@@ -125,8 +125,8 @@ class SubmissionCalls(DefinitionCalls):
         with self._within(self._call_limit_s + (LONG_POLL_S if poll else 0.0)):
             if len(parts) == 1:
                 return self._list(query | parts[0], poll)
-            # The submission numbers do not fit in one query. Request an empty page first, to get a
-            # single revision that covers all the queries.
+            # The submission numbers need several queries, but a long poll needs one revision for
+            # the whole listing. Get that revision by requesting an empty page first.
             whole = self._list(query | {"from": str(_MAX_NUMBER)}, poll)
             found = {
                 e.number: e for part in parts for e in self._list(query | part, {}).submissions
@@ -228,7 +228,7 @@ class SubmissionCalls(DefinitionCalls):
         return self._act(number, "requeue", indices, failed=failed)
 
     def signal(self, number: int, signal: str | int, indices: Indices = None) -> int:
-        """Signal the running indices, and return their count."""
+        """Send a signal to a submission's running tasks. Return the number of indices affected."""
         return self._act(number, "signal", indices, signal=signal)
 
     def note(self, number: int, message: str, indices: Indices = None) -> int:

@@ -195,8 +195,8 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         status = TaskStatus(exit_status=reported.exit_status)
         status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):
-        # The agent handed the task back. Delay the retry until the cell state can show that the
-        # agent accepts no tasks.
+        # The agent refused the task because the agent is unhealthy, draining or stopping. Delay the
+        # retry, so that the cell state has time to show that the agent accepts no tasks.
         job.pace.not_before_s = s.now_s + ELSEWHERE_S
     if (run := gangs.run_of(job, attempt)) is not None:
         gangs.on_end(s, job, run, attempt, status)
@@ -231,12 +231,12 @@ def on_result(s: State, framework: Framework, link: Link, result: CommitResult) 
         # Each successful launch wakes two more denied jobs, so that a long queue resumes quickly.
         _resume_denied(s, framework, 2)
     if job.type != BATCH and not result.rejections:
-        # The launch succeeded, so forget similar rejections on other agents. Otherwise all
-        # instances would go to the first agent whose rejection expires.
+        # If a launch succeeds on an agent where the master rejected one before, retry the other
+        # agents that had the same rejection. Otherwise all instances would go to this one agent.
         job.pace.on_accepted(commit.claimed)
     s.wake(job)
-    # If the master rejects a whole commit, the tasks are not at fault. The exception is an error
-    # that names one claim, which means that a gang has an invalid member.
+    # If the master rejects a commit as a whole, retry its tasks instead of failing them. The
+    # exception is an error that points at one task, such as an invalid member of a gang.
     blames_tasks = not result.reason or result.field.startswith("claims[")
     for rejection in result.rejections:
         if (attempt := job.attempts.get(rejection.task_id)) is None:

@@ -120,7 +120,7 @@ class JobScheduler:
         wall_clock.advance(self.state, self.clock.now())
 
     def next_s(self) -> float | None:
-        """Return the monotonic time at which `step` has work to do."""
+        """Return the monotonic time at which to call `step` next, or None if nothing is pending."""
         s = self.state
         if s.rewind.hold:
             return s.now_s if s.journal or self._received else None
@@ -134,8 +134,8 @@ class JobScheduler:
         s = self.state
         self.read_clock()
         if s.rewind.hold and not message.hold:
-            # The master has stopped holding back launches and kills. Restart the timeouts that
-            # count from the scheduler's start.
+            # The master had suspended launches and kills during registry recovery, and now allows
+            # them again. Restart the timeouts that count from the scheduler's start.
             s.started_s = s.now_s
         s.rewind.hold = message.hold
         repeats.on_rewind(s, message.rewind)
@@ -349,8 +349,9 @@ class JobScheduler:
         """
         s = self.state
         is_unused = self._is_unused(framework)
-        # A teardown would kill orphan tasks. Require a recent full reconciliation that ran long
-        # enough after subscribing to have found any orphans.
+        # A teardown would kill any tasks that the scheduler does not know about (orphans). Tear
+        # down only after a recent reconciliation of all tasks. Ignore a reconciliation from just
+        # after subscribing, when agents may not have reported their tasks yet.
         earliest_s = max(link.opened_s + _MIN_FULL_SWEEP_S, s.now_s - _MIN_FULL_SWEEP_S)
         if is_unused and earliest_s <= link.reconciled_s:
             # Keep the framework's record until the master closes the stream, in case the TEARDOWN
@@ -390,10 +391,10 @@ class JobScheduler:
         return (job for job in newest_first if s.find_framework(job.current) is framework)
 
     def _on_teardown(self, framework: Framework) -> None:
-        """Stop the framework's jobs, and keep the IDs of its tasks until the next restart.
+        """Stop the jobs of a torn-down framework, and remember its task IDs.
 
-        The IDs are needed if an agent has missed the teardown, because the next leading master
-        accepts that agent's tasks again.
+        An agent may miss the teardown, and the next leading master then accepts that agent's tasks
+        again. The stored IDs let the scheduler kill those tasks.
         """
         s = self.state
         for job in (*self._jobs_of(framework), *framework.tasks.values()):

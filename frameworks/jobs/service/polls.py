@@ -91,7 +91,7 @@ class LongPolls:
                     del self._principals[name]
 
     def next_s(self) -> float | None:
-        """Return the monotonic time at which `finished` has work, or None."""
+        """Return the monotonic time at which to call `finished` next, or None without polls."""
         changes = self._changes()
         due = (
             max(principal.not_before_s, group.deadline_s if group.seen == changes else 0.0)

@@ -104,7 +104,10 @@ class Shell:
         output.closes.extend(effects.closes)
 
     def _handle(self, forwarded: Input.Forwarded) -> object:
-        """Return a request's Response, or the content of a successful reply."""
+        """Handle a request, and return a Response or content that is not yet encoded as JSON.
+
+        Exceptions are converted to error responses.
+        """
         request = forwarded.request
         is_marathon = f"{request.path}/".startswith(f"{adapter.PREFIX}/")
         refuse = calls.error_response if is_marathon else error_response

@@ -27,7 +27,7 @@ class CapacityWatch:
     def __init__(self, driver: SchedulerDriver, core: SchedulerCore) -> None:
         self._driver = driver
         self._core = core
-        # When to plan again, or None while no job needs the cell state.
+        # When to read the cell state again, or None while no job needs the cell state.
         self.next_s: float | None = None
         core.set_agent_sizes(None)
 

@@ -160,7 +160,7 @@ class EffectRunner:
 
 
 def _cleanup_slots(offer: Offer) -> list[Resources]:
-    """Return the resources of each cleanup task that fits the offer, up to 100."""
+    """Split an offer into the resources for up to 100 cleanup tasks, with one entry per task."""
     try:
         room = Room(offer)
     except InvalidResources:

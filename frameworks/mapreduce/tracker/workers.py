@@ -67,8 +67,8 @@ class Workers:
         executor = self._executor(launch.worker_id, left)
         if launch.starts_worker:
             own = Resources.from_proto("executor.resources", executor.resources)
-            # If the offer lacks the worker's resources, the worker probably holds them already,
-            # from an earlier launch that is not confirmed yet.
+            # Subtract the worker's own resources if the offer has them. If not, the worker is
+            # probably running already, from an earlier launch that is not confirmed yet.
             left = left - own if left.contains(own) else left
         tasks = []
         for start in launch.starts:

@@ -23,7 +23,7 @@ class ContentionBackoff:
 
     @property
     def contending(self) -> bool:
-        """Whether the job may hold an incomplete set of offers, because it is not backing off."""
+        """Whether the job may hold an incomplete set of offers. False during a backoff."""
         return self._until_s is None
 
     def back_off(self, now_s: float, hold_s: float, jitter: float) -> None:

@@ -1,4 +1,4 @@
-"""Release of revoked executors at task boundaries, so that no work is lost."""
+"""Stop revoked executors once their running tasks have finished, so that no work is lost."""
 
 from __future__ import annotations
 

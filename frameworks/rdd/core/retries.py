@@ -33,9 +33,9 @@ def _review(state: State, stage: Stage, now_s: float) -> frozenset[str]:
     agents = {each.agent_id for each in executors}
     occupied = {each.agent_id for each in executors if each.running}
     suspects, elsewhere = stage.avoidance.suspects, NO_AGENTS
-    # Consider a new executor if all executors are on agents where tasks have failed. Do not if an
-    # executor has cached data: that executor has run tasks successfully, and replacing it would
-    # lose the data.
+    # Consider a new executor if all executors are on agents where tasks have failed. The exception
+    # is an executor with cached data. Such an executor has run tasks successfully, and replacing it
+    # would lose the data.
     stranded = (
         agents <= suspects
         and len(suspects) < _CONCLUSIVE_AGENTS

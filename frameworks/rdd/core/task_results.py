@@ -33,8 +33,8 @@ from mesos_py.scheduler.avoidance import (
 
 # Maximum number of additional failures listed in an error.
 MAX_LISTED_FAILURES = 8
-# How long a retry waits for an executor other than the one on which the task failed. This applies
-# if no other agent is preferable.
+# How long a retry avoids the executors on which the task has failed. This timeout applies to
+# executors whose agents are not already excluded by `Stage.avoided_agents`.
 AVOID_S = 3.0
 # More concurrent fetches use driver memory without improving throughput.
 MAX_FETCHES = 8

@@ -79,7 +79,10 @@ class Listener(Protocol):
         ...
 
     def suitable(self, agent_ids: frozenset[str] | None) -> None:
-        """Record which agents are large enough for an executor. Follows `request_elsewhere`."""
+        """Record which agents are large enough for an executor, or None if they are unknown.
+
+        The backend reports these agents after a call to `request_elsewhere`.
+        """
         ...
 
     def waiting(self, text: str) -> None:

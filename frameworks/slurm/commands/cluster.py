@@ -24,14 +24,14 @@ T = TypeVar("T")
 # The timeout for read-only commands. They must fail within 8 s, including Python's start-up on a
 # busy machine.
 _QUERY_S = 6.0
-# Timeouts for commands that change jobs, overall and while connections are refused. They are long
-# enough for a master failover, because workflow tools do not retry a failed sbatch.
+# For commands that change jobs: the timeout of one call, and how long to retry a refused
+# connection. Both allow for a master failover, because workflow tools do not retry a failed sbatch.
 _CHANGE_S, _REFUSED_CHANGE_S = 60.0, 20.0
 _RETRY_S = 0.25
 
 
 def _is_own(ids: Sequence[JobId] | None) -> bool:
-    """Return whether this process runs in a job whose credential covers all these IDs."""
+    """Return whether this process has a job token, and all `ids` refer to its own job or array."""
     if not ids or "MESOS_PY_JOB_TOKEN" not in os.environ:
         return False
     first = int(os.environ.get("MESOS_PY_SUBMISSION", "0"))

@@ -1,4 +1,4 @@
-"""The output of the commands."""
+"""Print the output and error messages of the Slurm commands."""
 
 from frameworks.slurm.node.host import write_all
 

@@ -99,8 +99,8 @@ def _requeue(ids: list[job_ids.JobId]) -> None:
             submission, indices = found
             if submission.details.get("requeue") == "0":
                 raise SlurmError(f"Requested operation is presently disabled for job {each.text}")
-            # An array's first element has the same number as the array. When that element requeues
-            # $SLURM_JOB_ID, requeue only the element.
+            # The ID of an array's first element is also the ID of the whole array. If that element
+            # runs `scontrol requeue $SLURM_JOB_ID`, requeue only the element.
             if each.text == str(cluster.own_number()):
                 indices = indices[:1]
             client.requeue(submission.number, ranges.ids_text(list(indices)))

@@ -100,7 +100,8 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> list[s
         if job.state == "COMPLETING":
             job.state = "CANCELLED" if job.record.message.startswith("cancelled") else "RUNNING"
     found = jobs.matching(found, options)
-    # Do not merge pending array elements into one line for JobIDRaw, which cannot show a range.
+    # Merge the pending elements of an array into one line by default. Keep separate lines if the
+    # JobIDRaw column is requested, because that column cannot show a range.
     if "array" not in options and all(each.name != "JobIDRaw" for each in columns):
         found = jobs.fold(found) if not any(each.tasks for each in ids or ()) else found
     whole = None if ids is None else jobs.numbers((e for e in ids if not e.step), listing)

@@ -15,8 +15,9 @@ from frameworks.slurm.core.script import IGNORED, MEMORY
 Outcome = Literal["success", "failure", "any"]
 _OUTCOMES: dict[str, Outcome] = {"afterok": "success", "afternotok": "failure", "afterany": "any"}
 _DEFAULT_NOTICE_S = 60
-# Slurm checks time limits at this interval. Programs therefore expect at least this much time to
-# install a handler before the `--signal` warning arrives.
+# If the `--signal` warning would be due as soon as the job starts, delay the warning by up to this
+# long, so that the program can install a handler. Slurm has a similar delay, because it checks time
+# limits at this interval.
 _STARTUP_S = 30
 _SHOWN = "partition comment output error chdir constraint nodelist exclude cpus-per-task exclusive"
 _COPIED = (

@@ -91,12 +91,15 @@ def inheritable(own: Variables) -> Variables:
 
 
 def visible(task: Variables) -> Variables:
-    """Return the agent's variables that a script may see."""
+    """Return the environment variables that the agent set, except the names in _HIDDEN."""
     return {name: value for name, value in task.items() if name not in _HIDDEN}
 
 
 def merge(task: Variables, exported: Variables) -> Variables:
-    """Merge the agent's and the submitter's variables. The agent wins, except for _DEFAULTS."""
+    """Merge the environment that the agent set (`task`) with the submitter's (`exported`).
+
+    If both set a variable, the agent's value is used, unless the name is in _DEFAULTS.
+    """
     task = visible(task)
     return task | exported | {name: v for name, v in task.items() if name not in _DEFAULTS}
 

@@ -190,7 +190,7 @@ class Job:
 
 
 def of_listing(listing: Listing, ids: list[job_ids.JobId] | None = None) -> list[Job]:
-    """Return a job for each record, or for each record that `ids` name."""
+    """Return a Slurm `Job` for each index of the listed submissions, filtered by `ids` if given."""
     jobs = []
     for submission in listing.submissions:
         tasks = job_ids.task_ids(submission)

@@ -41,7 +41,7 @@ def number_of(text: str) -> int | None:
 
 
 def carrier(target: str, signal: str) -> int:
-    """Return the signal that makes the launcher send `signal` to `target`."""
+    """Encode `target` and `signal` as one signal number, which the job's launcher decodes."""
     wanted = target, number_of(signal)
     for number, route in ROUTES.items():
         if route == wanted:

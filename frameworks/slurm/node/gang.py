@@ -16,7 +16,8 @@ from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, remote
 
-# Members time out before the leader does, because only a member can report why it cannot join.
+# A joining node times out (_JOIN_S) before the leader node does (_GATHER_S), because only the
+# joining node can report why it cannot connect.
 _GATHER_S, _JOIN_S, _RESOLVE_S, _RETRY_S = 300, 120, 10, 0.1
 
 

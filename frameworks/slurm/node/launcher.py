@@ -58,9 +58,9 @@ class _Supervisor:
             self._send(signals.EVERYTHING, signal.SIGTERM)
 
     def _send(self, target: str, number: int) -> bool:
-        """Signal the steps, the shell or both, as `target` says. Return whether any were running.
+        """Signal the job's srun steps, the script's shell or both, depending on `target`.
 
-        Each process gets the signal only once.
+        Each process gets the signal only once. Return whether the target was running.
         """
         if target == signals.SHELL:
             return host.send(self._shell, number)

@@ -155,7 +155,10 @@ async def _report(leader: channel.Channel, outputs: list[int], ended: asyncio.Ta
 
 
 async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.Task[int]) -> None:
-    """Send a task's output to the leader node until EOF, or until drained after the task exits."""
+    """Forward a task's output from `pipe` to the leader node.
+
+    Stop at EOF, or when the task has exited and the pipe is empty.
+    """
     loop, changed = asyncio.get_running_loop(), asyncio.Event()
     ended.add_done_callback(lambda _: changed.set())
     try:

@@ -29,7 +29,10 @@ class Target(NamedTuple):
     only: int | None
 
     def selection(self, option: _Given | None) -> _Given | int | None:
-        """Return the selected index, or else the value of --index."""
+        """Return the index in the command's argument, or else `option`, the value of --index.
+
+        Raises InvalidValue if both are given.
+        """
         if option is not None and self.only is not None:
             reason = f"the number already selects index {self.only} of {self.submission.number}"
             raise InvalidValue("--index", option, reason)

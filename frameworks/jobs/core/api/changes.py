@@ -122,8 +122,8 @@ def _install_service(
         update.version = job.current.number
         s.save(job, update)
     elif changed or update.state != "complete":
-        # A `fresh` update skips the canary phase. Do not set `fresh` if the previous update was
-        # never promoted, or stopping and starting the job would promote its canaries.
+        # A `fresh` update skips the canary phase, so allow `fresh` only if the previous update was
+        # promoted. Otherwise, stopping and starting the job would promote its canaries.
         fresh &= update.promoted
         updates.begin(
             s, job, fresh=fresh, is_rollback=is_rollback or update.state == "rolling_back"

@@ -86,9 +86,10 @@ def delays(s: State, job: Job, new: Version, ending: Collection[Run]) -> list[st
 
 
 def _changes_only_minimum(job: Job, new: Version) -> bool:
-    """Return whether a service's minimum of ready instances changes but `instances` does not.
+    """Return whether `new` changes the minimum number of ready instances without scaling.
 
-    The master reads this minimum from the newest task, so it sees the change only after a launch.
+    The master reads this minimum from the service's newest task, so the master sees the change only
+    after the next launch.
     """
     before, after = (max(1, job.instances - e.update.unavailable) for e in (job.spec, new.spec))
     return job.type != BATCH and before != after and job.spec.instances == new.spec.instances

@@ -80,7 +80,8 @@ def check(
     former = body["restores"].owner if "restores" in body and not existing else None
     version = build(former or caller.principal, scheduler.default_user)
     if existing and version.owner != job.current.owner and _runs_without_owner(s, job):
-        # Giving the job an owner restarts its tasks, so an unchanged job stays without an owner.
+        # Giving the job an owner would restart its tasks. If nothing else has changed, leave the
+        # job without an owner.
         unowned = build(None, scheduler.default_user)
         version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)

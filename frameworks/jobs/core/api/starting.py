@@ -1,4 +1,4 @@
-"""The request that resumes a stopped job, or starts a run by hand."""
+"""Handle `job start` requests, which resume a stopped job or start a manual run."""
 
 from __future__ import annotations
 

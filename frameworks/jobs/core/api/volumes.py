@@ -1,4 +1,4 @@
-"""Check a job's declared volumes, and list and forget the records of volumes."""
+"""Validate a job's persistent volumes, and handle requests to list or forget volumes."""
 
 from __future__ import annotations
 

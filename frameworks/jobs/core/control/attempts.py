@@ -91,8 +91,8 @@ def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:
         # The gang is restarting because another member was interrupted, so prefer the preemption
         # signal.
         return ordered_stop(spec.preemption_signal or spec.kill_signal)
-    # A member may have failed because the gang is being preempted. Pass both signals, because the
-    # master tells the agent whether this is a preemption.
+    # What looks like a member's failure may be a preemption of the whole gang. Pass both signals
+    # and let the agent choose, because the master tells the agent about preemptions.
     return ordered_stop(spec.kill_signal, preemption_signal=spec.preemption_signal)
 
 
@@ -128,11 +128,12 @@ def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
     if job.deleting or _is_cancelled(job, attempt):
         return True
     if (wait_s := job.spec.replace_after_s) == math.inf:
-        # With replace_after = "never", the task normally waits until its agent is marked gone. That
-        # is impossible if the master has forgotten the agent and reports TASK_UNKNOWN.
+        # With replace_after = "never", the scheduler waits until the task's agent is marked gone.
+        # An agent that the master has forgotten (TASK_UNKNOWN) cannot be marked gone, so stopped
+        # jobs and system jobs stop waiting.
         return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type == "system")
-    # Give up on a stopping task at once, unless its run is still active. A stopped member of an
-    # active gang will be replaced, so `replace_after` must pass first.
+    # Do not wait for a task that was being stopped anyway, unless its run is still active. An
+    # active gang replaces its stopped members, so `replace_after` applies to those members.
     if attempt.stopping and all(run.number != attempt.run for run in job.active_runs):
         return True
     return attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s)

@@ -68,8 +68,8 @@ def limit_stored_times(s: State) -> None:
                 run.start_s = min(run.start_s, latest_s)
                 run.end_s = run.end_s and min(run.end_s, latest_s)
                 run.not_before_s = min(run.not_before_s, end_s)
-                # Do not store a clamped end time. If the current clock is wrong, `delete_after`
-                # would later delete the job too early.
+                # Clamp an ended run only in memory. The current clock may be the wrong one, and
+                # storing too early an end time would make `delete_after` delete the job too soon.
                 if run.end_s is None:
                     s.save(job, run)
                     s.journal.seal()

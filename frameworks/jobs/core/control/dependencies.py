@@ -32,9 +32,10 @@ def find_parent(s: State, version: Version, name: str) -> Job | None:
 
 
 def gates_of(s: State, version: Version) -> tuple[str, ...]:
-    """Return the gates: the jobs in `after` that delay a version but never trigger a run.
+    """Return the names of the dependencies that delay a job but never trigger a run ("gates").
 
-    A missing job counts as a gate if it is a gate of the current version.
+    The type of a missing dependency is unknown, so that dependency is a gate only if the job's
+    current version lists it in `gates`.
     """
     spec, job = version.spec, s.jobs.get(version.spec.name)
     if spec.schedule:
@@ -130,7 +131,10 @@ def watch(s: State, job: Job, name: str) -> None:
 
 
 def matching(s: State, version: Version, names: Sequence[str]) -> Iterator[Job]:
-    """Yield the other visible jobs whose name or enclosing Marathon group is in `names`."""
+    """Yield the jobs that `names` refers to, either directly or through a Marathon group.
+
+    Skip the version's own job, and the jobs that the version's owner may not see.
+    """
     prefixes = tuple(f"{each}/" for each in names)
     for name in s.jobs if names else ():
         is_named = name != version.spec.name and f"{name}/".startswith(prefixes)
@@ -197,8 +201,8 @@ def _result(job: Job) -> Run | None:
     revision = job.current.revision
     if (version := job.versions.get(run.version)) is not None:
         return run if version.revision == revision else None
-    # The run's version was pruned, so infer its revision. A revision is numbered after the version
-    # that introduced it. The run counts if the current revision already existed, and all later
-    # versions share that revision.
+    # The run's version was pruned, so infer whether the run used the current revision. A revision
+    # has the number of the version that introduced it. The revision must therefore be at most
+    # `run.version`, and every later version must still have that revision.
     later = (each for each in job.versions.values() if each.number > run.version)
     return run if revision <= run.version and all(e.revision == revision for e in later) else None

@@ -17,9 +17,9 @@ from frameworks.jobs.core.state.room import down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.view import CellAgent
 
-# An instance leaves service discovery at most this long before an eviction deadline, even if its
-# job's `drain` time is longer. This is also the minimum to which `_shorten_drain_times` cuts a
-# `drain` time.
+# The limit on a job's `drain` time when an eviction deadline is near. An instance that has not
+# moved leaves service discovery at most about this long before the deadline. `_shorten_drain_times`
+# also never cuts a `drain` time below this value.
 MAX_LEAD_S: Final = 60.0
 # The time allowed for storing a removal from service discovery, or for the master to act on a
 # deadline.
@@ -86,9 +86,10 @@ def _follow_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> No
 
 
 def _must_withdraw(s: State, job: Job, attempt: Attempt, deadline_s: float) -> bool:
-    """Return whether the attempt must leave discovery now to finish draining by the deadline.
+    """Return whether an attempt must leave service discovery now because of an eviction.
 
-    If that time is still ahead, set a timer to wake the job.
+    The attempt leaves early enough for its connections to drain before `deadline_s`. If it is too
+    early to leave, set a timer to wake the job.
     """
     drain_s = job.version_of(attempt).spec.drain_s
     if attempt.stopping or attempt.dying or not (attempt.ports or drain_s):
@@ -114,10 +115,10 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
 def _shorten_drain_times(
     s: State, job: Job, affected: Iterable[Attempt], deadlines: dict[Attempt, float]
 ) -> None:
-    """Cap drain times so that the instances can move one at a time before the first deadline.
+    """Shorten the `drain` times of stopping instances, so that all can move before a deadline.
 
-    Each instance in `deadlines` gets an equal share of half the remaining time, but at least
-    MAX_LEAD_S.
+    The instances in `deadlines` may have to move one at a time. Half of the time until the first
+    deadline is therefore divided equally among them. Each instance gets at least MAX_LEAD_S.
     """
     share_s = (min(deadlines.values()) - s.now.wall_s) / (2 * len(deadlines))
     latest_s = s.now_s + max(share_s, MAX_LEAD_S)

@@ -22,14 +22,19 @@ from typing import Final, NamedTuple
 from frameworks.jobs.core.spec.schedule import Cron, Interval
 from frameworks.jobs.core.state.records import Job, Run
 
-# Two periods count as equal if their ratio is at least this, as for months of 28 and 31 days.
+# Two schedule periods count as equal if the shorter is at least this fraction of the longer. For
+# example, months of 28 and 31 days count as equal.
 _SAME_PERIOD: Final = 0.85
 _SAMPLED_TIMES: Final = 8
 _MAX_LOOK_BACK_S: Final = 10 * 366 * 86400.0
 
 
 class Result(NamedTuple):
-    """A parent's latest run, and the source jobs whose schedules determine when the parent runs."""
+    """The latest run of a parent job.
+
+    `sources` holds the jobs at the start of the parent's dependency chain. Their schedules
+    determine when the parent runs.
+    """
 
     job: Job
     run: Run
@@ -39,8 +44,9 @@ class Result(NamedTuple):
     def time_s(self) -> float:
         """The run's scheduled time, which identifies the period that the result belongs to."""
         if self.run.scheduled_s is None and self.job.current.parents:
-            # Release 0.3.0 stored no scheduled time for the runs of dependent jobs. Use the time of
-            # the latest source run that started before this run.
+            # Release 0.3.0 stored no scheduled time for the runs of dependent jobs. Take the time
+            # from the run that probably triggered this run: the last earlier run of a job in
+            # `sources`.
             runs = (run for each in self.sources for run in each.runs.values() if not run.times)
             before = (run for run in runs if run.start_s <= self.run.start_s)
             return _time_of(max(before, key=lambda run: run.start_s, default=self.run))
@@ -52,7 +58,10 @@ class Result(NamedTuple):
         return max(map(period_s, self.sources), default=0.0)
 
     def next_s(self, after_s: float) -> float:
-        """Return the time by which every scheduled source job is due again after `after_s`."""
+        """Return when the parent's next schedule period begins after `after_s`, or infinity.
+
+        If several jobs in `sources` have schedules, the latest of their next times is used.
+        """
         found = (_next_s(each, after_s) for each in self.sources if each.spec.schedule)
         return max(found, default=math.inf)
 
@@ -118,9 +127,9 @@ def slowest(sources: Sequence[Job]) -> frozenset[Job]:
 
 
 def leading(results: Sequence[Result]) -> list[Result]:
-    """Return the results of the least frequent parents, oldest first.
+    """Return the results of the parent jobs that run least often, oldest result first.
 
-    The child's run inherits the time of the last result.
+    The dependent job's run inherits the scheduled time of the last result in the list.
     """
     longest_s = max(each.period_s for each in results)
     found = (each for each in results if each.period_s >= _SAME_PERIOD * longest_s)
@@ -136,15 +145,17 @@ def find_stale(results: Sequence[Result]) -> tuple[Result, Result] | None:
                 return old, new
     newest = leaders[-1]
     paced = [each for each in leaders if not _overruns(each)]
-    # Manual runs start off schedule. Treat a result as stale only if it is behind both by actual
-    # times and by times rounded down to the schedule (`nominal_s`).
+    # A manual run can start at any time in its schedule period. Compare both the actual times and
+    # the times rounded down to the schedule, and report a stale result only if both comparisons
+    # find one.
     if _first_behind([(each.time_s, each) for each in paced]) and (
         behind := _first_behind([(each.nominal_s(), each) for each in paced])
     ):
         return behind, newest
     for each in results:
         next_s = math.inf if each in leaders else each.next_s(each.time_s)
-        # A more frequent parent is behind if it was due again by the newest result's time.
+        # Check the parents that run more often, such as an hourly job beside a daily job. The
+        # hourly result is stale if another hourly run was due by the time of the daily result.
         if next_s <= newest.time_s and next_s <= newest.nominal_s():
             return each, newest
     return None
@@ -167,7 +178,7 @@ def _first_behind(timed: list[tuple[float, Result]]) -> Result | None:
 
 
 def _overruns(result: Result) -> bool:
-    """Return whether a source job keeps skipping scheduled times because of long runs."""
+    """Return whether a job in `result.sources` keeps skipping runs because it runs too long."""
     recent = (list(each.runs.values())[-4:] for each in result.sources)
     return any(sum(run.state == "skipped" for run in runs) > 1 for runs in recent)
 
@@ -190,7 +201,11 @@ def is_realigned(pairs: Sequence[tuple[Result, Result]]) -> bool:
 
 
 def _failed_before(one: Result, other: Result) -> bool:
-    """Return whether `one` is the first success after a failure, and `other` ran in between."""
+    """Return whether the result `one` follows a failure, and the run of `other` came in between.
+
+    The failure can be a failed or stopped run of `one.job` or of a job in `one.sources`. Only
+    failures since the previous success of `one.job` count.
+    """
     earlier = (run for run in one.job.runs.values() if run.number < one.run.number)
     since_s = max((run.start_s for run in earlier if run.state == "succeeded"), default=0.0)
     runs = (run for job in (one.job, *one.sources) for run in job.runs.values())

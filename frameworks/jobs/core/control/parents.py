@@ -53,7 +53,7 @@ def obstacles(s: State, job: Job) -> list[Problem]:
 
 
 def _catches_up(s: State, job: Job) -> bool:
-    """Return whether the job must run again because it mixed results of different periods.
+    """Return whether the job must rerun because its last run used mismatched parent results.
 
     This applies only to parents without schedules. `nights.is_realigned` has an example.
     """
@@ -156,8 +156,8 @@ def _staleness(old: Result, new: Result) -> Problem:
         f"has its result for {time_text(old.time_s)}, "
         f"but job {new.job.name!r} for {time_text(new.time_s)}"
     )
-    # If the run with the earlier scheduled time was started later and manually, the user is
-    # repeating an old period. Suggest repeating that period for the other parent too.
+    # If the user started `old` manually after `new`, the user is repeating an earlier schedule
+    # period. In that case, suggest repeating the same period for the other parent.
     is_repeat = old.run.start_s > new.run.start_s and old.run.cause == "start"
     other, time_s = (new, old.time_s) if is_repeat else (old, new.time_s)
     command = f"mesos-py job start {other.job.name} --scheduled-time {time_text(time_s)}"
@@ -181,9 +181,10 @@ def results(s: State, job: Job) -> list[Result]:
 
 
 def sources(s: State, job: Job, start: Job) -> frozenset[Job]:
-    """Return the root ancestors of the job `start` that run least often.
+    """Return the jobs that determine how often the job `start` runs.
 
-    Only jobs that the owner of `job` may view are considered.
+    Follow the dependencies of `start` up to the jobs that have no parents, and keep the jobs with
+    the longest schedule period. Jobs that the owner of `job` may not view are ignored.
     """
     roots, queue, known = [], [start], {start}
     while queue:

@@ -72,8 +72,9 @@ def is_rolled_back(job: Job) -> bool:
 def _count_source(job: Job, target: Version) -> Version:
     """Return the version that supplies the instance count for a rollback to `target`.
 
-    The rollback restores the last count that the target's definition ran with, unless the job was
-    scaled afterwards. A count that came with a later definition is undone with that definition.
+    Suppose that `target` last ran with 4 instances, and a new job file changes the command and asks
+    for 6. A rollback returns to 4 instances. If the user has since run `job scale` with 8, the
+    rollback keeps 8.
     """
     own = source = target
     since = (each for each in job.versions.values() if each.number >= target.number)
@@ -121,8 +122,8 @@ def reject_current(s: State, job: Job, target: Version) -> None:
 def needed(job: Job) -> set[Version | None]:
     """Return the versions on which the next rollback depends."""
     if is_rolled_back(job):
-        # The job is already rolled back, so another rollback changes nothing and needs no older
-        # version. Older definitions are pruned before the version that records the rollback.
+        # Repeating a rollback changes nothing, so no older version is needed. Versions are pruned
+        # oldest first, so older definitions are gone by the time that the rollback is forgotten.
         return {job.stable}
     target = previous(job)
     return {job.stable, target, target and _count_source(job, target)}

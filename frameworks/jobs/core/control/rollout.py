@@ -141,8 +141,8 @@ class Rollout:
 
         def merit(each: Attempt) -> tuple[bool, bool, float, float, bool, bool, float]:
             fit = not each.lost_s, each.revision == version.revision
-            # Among attempts with outdated templates, prefer the newest. If endpoints keep changing,
-            # every replacement becomes outdated, and none would otherwise be kept.
+            # If all attempts have outdated templates, prefer the newest attempt. Otherwise,
+            # endpoints that keep changing would cause every replacement to be discarded.
             rendered_s = each.start_s if each.outdated else math.inf
             return *fit, self._down_s(each), rendered_s, each.counts, each.ready, -each.start_s
 
@@ -205,8 +205,8 @@ class Rollout:
         self, version: Version, slot: Slot, attempt: Attempt, available: int
     ) -> bool:
         """Return whether an instance that must move should stop before its replacement starts."""
-        # On a drained agent, stop without waiting for capacity elsewhere if other instances still
-        # serve, or if this instance cannot move anyway.
+        # Do not delay an agent drain by waiting for capacity elsewhere. Stop the instance now if
+        # other instances are available, or if the instance cannot move to another agent anyway.
         if self._is_drained(attempt) and (available > 1 or not is_movable(self._job)):
             return True
         return self._has_room(self._s, self._job, version, slot, attempt)

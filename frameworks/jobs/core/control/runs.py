@@ -25,7 +25,7 @@ MAX_ACTIVE_RUNS: Final = 10
 # No new index starts while this many indices wait for a retry. This limits the retry records.
 MAX_RETRYING: Final = 1000
 MAX_FAILED_RANGES: Final = 1000
-# An agent is assumed to have killed a task this long after the task's timeout and grace period.
+# How long an agent may take to kill a task after the task's timeout and grace period have expired.
 _AGENT_KILL_S: Final = 60.0
 
 
@@ -138,7 +138,7 @@ def reconcile(s: State, job: Job) -> None:
 
 
 def _predecessor(s: State, job: Job, run: Run, leftovers: list[Attempt]) -> str:
-    """Return why a run must not launch its first task yet."""
+    """Return why a run must wait for earlier runs or dependent jobs before it begins, or ""."""
     overlap = job.spec.schedule and job.spec.schedule.overlap
     if overlap == "skip" and (first := job.active_runs[0]) is not run:
         return f'waits for run {first.number} to end, because schedule.overlap is "skip"'
@@ -177,8 +177,8 @@ def _kill_overdue(s: State, job: Job) -> None:
     for each in job.attempts.values():
         if each.kill_sent or each.lost_s or not each.confirmed:
             continue
-        # The agent would have killed a task that is this overdue, so the master's clock must be
-        # ahead. Leave the task running.
+        # Skip a task that appears to be far past its timeout. The agent would have killed such a
+        # task already, so the master's clock is probably ahead.
         grace_s = job.versions.get(each.version, job.current).spec.kill_grace_s
         if s.now.wall_s > each.overdue_s + grace_s + _AGENT_KILL_S:
             continue

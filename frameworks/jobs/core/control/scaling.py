@@ -27,8 +27,8 @@ from frameworks.jobs.core.state.state import State
 # instance.
 FindBlocker: TypeAlias = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
 
-# How long a new instance waits for resources before an old instance that is kept for a rollback is
-# stopped. Freed resources take a moment to appear in the cell state.
+# How long a new instance waits for resources before the scheduler stops a surplus old instance to
+# free some. The delay lets recently freed resources appear in the cell state.
 _ROOM_WAIT_S: Final = 3.0
 
 
@@ -46,8 +46,8 @@ def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:
     if reserves := _reserves(job):
         kept = {each.index for each in _staying(s, job, reserves, find_blocker)}
     if kept or has_fixed_indices(job.spec):
-        # The instances kept for a rollback also serve traffic. Keep further surplus instances only
-        # if more ready instances are needed.
+        # Some surplus instances may have to keep serving until the lower indices are ready. The
+        # instances that are already kept for a rollback count towards that number.
         needed = stand_ins(job, job.spec)
         kept.update([i for i in needed if i not in kept][: max(0, len(needed) - len(kept))])
     else:
@@ -68,7 +68,7 @@ def _reserves(job: Job) -> list[Attempt]:
 
 
 def _stable_surplus(job: Job, new: Version, limit: int) -> list[Attempt]:
-    """Return the ready instances of the stable version that exceed the count of `new`.
+    """Return the ready instances of the stable version that `new` would scale away.
 
     Only indices below `limit` are included, and the highest index comes first.
     """
@@ -114,14 +114,16 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
     """Return the indices beyond `spec.instances` that must run until lower indices are ready."""
     count, live = spec.instances, job.attempts.values()
     placed = {each.index for each in live} | {each.index for each in job.retries.values()}
-    # A surplus instance may hold the only resources on which a missing index could run. Allow up to
-    # `unavailable` fewer ready instances, so that those resources are freed.
+    # A surplus instance may hold the resources that a missing index needs in order to start. To
+    # free those resources, require one ready instance fewer per missing index, up to the update
+    # policy's `unavailable`.
     missing = sum(index not in placed for index in range(count))
     needed = max(min(1, count), count - min(missing, spec.update.unavailable))
     ready = {each.index for each in live if each.ready}
     is_replacing = job.update is not None and job.update.active and job.update.promoted
     if is_replacing and spec.update.unavailable >= count:
-        # The update may stop all of the remaining old instances at once.
+        # Do not count on the old instances at the lower indices, because the update policy allows
+        # stopping all of them at once.
         ready -= {a.index for a in live if a.index < count and a.revision != job.current.revision}
     best = [index for index in _by_health(job, count) if index in ready][:needed]
     return sorted(index for index in best if index >= count)
@@ -130,7 +132,7 @@ def stand_ins(job: Job, spec: JobSpec) -> list[int]:
 def describe_kept(job: Job, new: Version) -> str:
     """Return a warning if a version with a lower count leaves higher indices running, or ""."""
     spec = new.spec
-    # If the revision is unchanged, a lower instance count is plain scaling and applies at once.
+    # Surplus instances are kept for a rollback only if the new version also replaces the tasks.
     is_release = new.revision != job.current.revision
     if is_release and (count := len(_stable_surplus(job, new, job.spec.instances))):
         which = "1 surplus instance keeps" if count == 1 else f"{count} surplus instances keep"
@@ -155,7 +157,10 @@ def _by_health(job: Job, count: int) -> list[int]:
 
 
 def swap_indices(s: State, job: Job, pairs: Mapping[int, int]) -> None:
-    """Swap the attempts of each pair of high and low indices, and clear the low index's backoff."""
+    """Swap the indices of instances. `pairs` maps each high index to a low index.
+
+    The restart backoff of each low index is cleared, because that index now has a different task.
+    """
     groups = defaultdict(list)
     for attempt in job.attempts.values():
         groups[attempt.index].append(attempt)

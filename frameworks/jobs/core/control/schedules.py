@@ -54,9 +54,9 @@ def follow_clock(s: State, job: Job, schedule: Schedule) -> None:
     now_s = s.now.wall_s
     if job.scheduled_until_s > now_s + _WAIT_OUT_S:
         _rewind(s, job, schedule)
-    # A scheduled time may have run early while the clock was ahead. Run it again only if the clock
-    # reaches that time normally. If the clock jumps forward instead, setting the clock back was the
-    # mistake, and the first run was on time.
+    # Suppose that the 02:00 run started, and the clock was then set back by hours. If the clock
+    # reaches 02:00 again normally, the first run was premature, so run again. If the clock jumps
+    # forward past 02:00, setting it back was the mistake, so do not repeat the run.
     ticked = job.awaited_s is not None
     if passed := [each for each in _times_that_ran(job, premature=not ticked) if each <= now_s]:
         job.scheduled_until_s = max(passed)
@@ -76,13 +76,16 @@ def _rewind(s: State, job: Job, schedule: Schedule) -> None:
         and times.start_s is None
         and job.schedule_set_s > now_s + min(times.every_s, _CORRECTION_S)
     ):
-        # The interval starts at the time of the apply, which is now in the future. Shift the start
-        # back by whole periods, to preserve the phase and the number of remaining runs.
+        # This schedule counts its intervals from the time when the job was applied, which is now in
+        # the future. Move that time back by whole intervals, to preserve the schedule's phase and
+        # the number of remaining runs.
         shift_s = math.ceil(back_s / times.every_s) * times.every_s
         job.schedule_set_s -= shift_s
         job.scheduled_until_s -= shift_s
     else:
-        # Resume the schedule from the moment of the clock jump, in case a run has become due since.
+        # The scheduler notices a clock jump with a delay. If the delay was short, resume the
+        # schedule from the moment of the jump, so that a run that became due in between is not
+        # lost.
         unnoticed_s = s.now_s - s.clock_set_s
         job.scheduled_until_s = now_s - (unnoticed_s if unnoticed_s < _WAIT_OUT_S else 0.0)
     job.awaited_s = None

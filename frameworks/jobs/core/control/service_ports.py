@@ -70,14 +70,15 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
     if not (wanted := _labelled(version).union(_named(version)) - {0}):
         return []
     own, bound = () if job.deleting else _holders(job), _only_bound(version)
-    # Allow the ports that the job already has, because earlier mesos-py releases accepted
-    # duplicates.
+    # Allow the ports that the job already has. Earlier mesos-py releases let owners share a port,
+    # and their jobs must remain editable.
     kept = {number for each in own for number in _held(each) - (_only_bound(each) - bound)}
     jobs = (each for each in s.jobs.values() if each is not job and not each.deleting)
     shared: set[int] = set()
     for other in (*pending, *(held for each in jobs for held in _holders(each))):
         if common := wanted & _held(other):
-            # Two jobs can bind the same host port on different agents.
+            # A host port that neither job publishes through a load balancer is no conflict, because
+            # the jobs can run on different agents.
             common -= bound & _only_bound(other)
         if other.owner != version.owner and (taken := common - kept):
             raise Conflict(

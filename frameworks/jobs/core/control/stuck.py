@@ -26,8 +26,8 @@ def _is_outdated(job: Job, run: Run, version: Version) -> bool:
 
 def is_renewed_by(s: State, job: Job, run: Run, version: Version) -> bool:
     """Return whether `version` replaces an outdated run that has no tasks and no successes yet."""
-    # A paused job starts no runs. For a job without a schedule or parents, the apply request itself
-    # replaces the runs.
+    # Skip a paused job, which starts no runs. Also skip a job without a schedule or parents,
+    # because `job apply` replaces the runs of such a job directly.
     if version.spec.paused or not version.has_trigger:
         return False
     if s.rewind.holds(job.id, run.number):
@@ -47,7 +47,10 @@ def renew_outdated(s: State, job: Job) -> None:
 
 
 def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
-    """Return whether a run has no tasks and has finished no index for half of `period_s`."""
+    """Return whether a run has no tasks and has made no progress for too long.
+
+    The limit is normally half of `period_s`, the usual time between the job's runs.
+    """
     if run.backfill and not (run.has_begun or job.spec.wait_for_dependents):
         # A backfill waits for dependent jobs to finish. Limit that wait, so that a hung dependent
         # job cannot block the schedule forever.
@@ -62,7 +65,11 @@ def is_stuck(s: State, job: Job, run: Run, period_s: float) -> bool:
 
 
 def give_way(s: State, job: Job, run: Run) -> float:
-    """End a stuck run so that the next run can start. Return when the stuck run was queued."""
+    """End a stuck run so that the next run can start.
+
+    Return the time at which the stuck run was queued, so that the next run can take over its place
+    in the queue.
+    """
     if s.rewind.holds(job.id, run.number):
         runs.end(s, job, run, "stopped", UNKNOWN_RESULT)
         return run.queued_s or run.start_s

@@ -50,7 +50,10 @@ def fire(s: State, job: Job) -> None:
 
 
 def _review_gates(s: State, job: Job) -> None:
-    """Recompute `version.gates`, because a job in `after` may have been created since the apply."""
+    """Recompute which of the job's dependencies only delay runs instead of triggering runs.
+
+    The answer depends on each dependency's job type, which is unknown until that job is created.
+    """
     version = job.current
     if (gates := dependencies.gates_of(s, version)) == tuple(version.gates):
         return
@@ -87,7 +90,10 @@ def _on_parents(s: State, job: Job) -> None:
 
 
 def _is_superseded(s: State, job: Job, run: Run) -> bool:
-    """Return whether to replace a run without tasks, now that all parents have new results."""
+    """Return whether a new run should replace `run`, which currently has no tasks.
+
+    Call this when all parent jobs have new results.
+    """
     if run.cause != "start" and not run.succeeded:
         return True
     return stuck.is_stuck(s, job, run, parents.period_s(s, job))

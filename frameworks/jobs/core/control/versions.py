@@ -38,8 +38,9 @@ def prune(s: State, job: Job, limit: int = MAX_VERSIONS) -> None:
     kept.update(job.versions[run.version] for run in job.active_runs)
     kept.update(map(job.version_of, job.attempts.values()))
     unused = [each for each in job.versions.values() if each not in kept]
-    # If a rollback only undid a restart, prune its version before the preceding version. Without
-    # the preceding version, the rollback would look like a return to a different definition.
+    # If a rollback only undid a restart, sort it just before the preceding version, so that the
+    # rollback is pruned first. `stays_in_release` needs the preceding version to recognize such a
+    # rollback.
     unused.sort(key=lambda each: each.number - 1.5 * rollbacks.stays_in_release(job, each))
     # Delete only a few versions at a time, to keep the registry write small.
     for version in unused[: min(excess, MAX_VERSIONS)]:

@@ -96,9 +96,9 @@ def orphans_of(s: State, job: Job) -> list[Orphan]:
 
 
 def former_id(s: State, name: str, owner: str | None) -> str:
-    """Recover the ID of a service that the registry has lost from its orphan tasks, or return "".
+    """Return the former ID of a service that is missing from the registry, or "".
 
-    Reusing this ID lets `job logs` find the service's tasks.
+    The ID is read from the service's orphan tasks. Reusing the ID lets `job logs` find those tasks.
     """
     own = (each for each in _named(s, name) if not each.run and _owner(s, each) == owner)
     return next((each.job_id for each in own), "")

@@ -44,8 +44,8 @@ MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
 MAX_GANG_BYTES: Final = 28 * 1024 * 1024
 _CLAIM_OVERHEAD_BYTES: Final = 8 * 1024
 # If the master reports a job as blocked, the job tries to launch anyway after this long, and again
-# whenever its waiting time has doubled. The block may only be due to a `Need` that describes the
-# job inexactly.
+# whenever its waiting time has doubled. The launch may succeed, because the master judges the job
+# by its declared `Need`, which can be inexact.
 FIRST_PROBE_S: Final = 300.0
 
 # The number of instances that each agent may take, by agent ID. None allows any agent with enough
@@ -96,8 +96,8 @@ def _scopes(s: State, job: Job, framework: Framework) -> list[_Scope]:
     """Return the sets of agents on which the job may launch now, in order of preference."""
     assert framework.link is not None
     booked = framework.booked(job)
-    # Wait for the result of the job's pending commit. Until then, `booked` still includes the
-    # resources that the commit uses.
+    # Do not launch again until the master has answered the job's previous commit. Until then,
+    # `booked` still lists the resources that the previous commit has taken.
     if booked and any(each.job == job.name for each in framework.link.commits):
         return []
     scopes: list[_Scope] = [booked] if booked else []
@@ -125,8 +125,9 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
         return False
     if want.run is not None and framework.kept_agents(s.now_s):
         s.wake(job, s.now_s + AGAIN_S)
-        # A reduced `window` means that launches were recently denied, so the role may be at its
-        # quota. A batch task on any agent would then use the quota that a restarting service needs.
+        # Hold back batch tasks while a service instance restarts, if the master recently denied
+        # launches (which shrinks `window`). The role may be at its quota, and a batch task on any
+        # agent would use the quota that the service needs.
         if job.pace.window < MAX_CLAIMS:
             return False
     if want.run is not None and job.pace.is_held_up:

@@ -8,8 +8,9 @@ therefore has four parts:
 3. The waiting instances and restarting service instances, sorted by `precedence`.
 4. The submissions that are queued behind similar submissions.
 
-The second and third parts are named after their jobs. The master keeps a need's waiting time and
-booking by its name and size, and only tasks with that name in their need label take the booking.
+The second and third parts are named after their jobs. The master identifies a `Need` by its name
+and size, to track its waiting time and to set resources aside for it. Only tasks that are labelled
+with the same name can use those resources.
 """
 
 from __future__ import annotations
@@ -41,8 +42,8 @@ RESTATE_S: Final = 0.25
 # The minimum time between updates of the `Need`s that list specific agents, when the cell state
 # changes.
 REVIEW_S: Final = 5.0
-# The delay after a scan, per task or agent examined. The delay limits the share of the scheduler's
-# time that such scans take.
+# After scanning a framework's tasks and agents, wait this long per scanned item before the next
+# scan. The delay keeps such scans from taking most of the scheduler's time on a large cluster.
 PAUSE_PER_ITEM_S: Final = 2e-5
 _ITEMS_PER_WANT: Final = 20
 _MAX_KINDS: Final = 20
@@ -53,8 +54,8 @@ _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
     *("priority", "service", "preemptible", "surge"),
 )
-# A constraint that no agent meets. It makes `explain` report that no agent matches when a `Need`
-# cannot express the job's placement rules.
+# An attribute constraint that no agent meets. A job whose placement rules exclude every agent is
+# reported to the master with this constraint, so that `explain` says that no agent matches.
 _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
@@ -99,7 +100,8 @@ def declare(s: State, framework: Framework) -> None:
                 continue
             items += _ITEMS_PER_WANT
             if _runs_anywhere(framework, want):
-                # Recompute this `Need` later, because an agent that cannot run the image may join.
+                # If the task has an image, schedule a later update of its `Need`. An agent that
+                # cannot run the image may join, and must then be excluded.
                 names_agents |= has_image(want.version.spec.task.container)
                 waiting.append(_need_of(job, want.version, len(want)))
                 continue
@@ -123,14 +125,14 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
     """Yield one `Need` for the backlog of each queue of similar submissions.
 
     Only the first few jobs in a queue (the front) try to launch. The other jobs are the backlog.
-    The master books resources for an owner's oldest `Need` first, but the backlog cannot use a
-    booking. The backlog's `Need` is therefore renamed whenever the front changes, which makes it
-    newer than the `Need`s of the front.
+    The master sets resources aside for an owner's oldest `Need` first, but only the front can use
+    those resources. The backlog's `Need` is therefore renamed whenever the front changes, which
+    makes it newer than the `Need`s of the front.
     """
     lines, committing = s.shape_lines, {each.job for each in link.commits}
-    # Keep declaring a queue's backlog while its first jobs are launching and so are absent from
-    # `waiting`. Otherwise the resources that were freed for the backlog would go back to the
-    # preempted jobs.
+    # While the first jobs of a queue are launching, `waiting` has no entry for the queue. Keep
+    # declaring the queue's backlog anyway. Otherwise the resources that the master preempted for
+    # the backlog would go back to the preempted jobs.
     framework.backlogs = {
         line: need
         for line, need in framework.backlogs.items()
@@ -171,9 +173,9 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
 
 
 def _within(needs: list[Need], limit: int) -> Iterable[Need]:
-    """Shorten `needs` if it exceeds `limit`, by merging similar entries from `limit
+    """Shorten `needs` by merging similar adjacent entries, if there are more than `limit`.
 
-    2` on.
+    The first entries, up to half of `limit`, are not merged, so that they keep their job names.
     """
     if len(needs) <= limit:
         return needs
@@ -202,7 +204,8 @@ def _vacant(s: State, framework: Framework) -> dict[Job, list[Need]]:
             continue
         s.remind("declare", framework.id, each.until_s)
         retries = (r for r in job.retries.values() if r.index == index and s.now_s < r.due_s)
-        # Cover only the backoff. Afterwards, the instance is declared like any waiting instance.
+        # Add a `Need` only during the instance's restart backoff. After the backoff, `declare`
+        # finds the instance in `job.wants`.
         if (retry := next(retries, None)) is not None:
             task = job.spec.task
             is_tied = job.type == SYSTEM or _is_confined(framework, task) or task.fixed_ports
@@ -264,7 +267,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
     needs = []
     for slot, count in islice(kinds.items(), _MAX_KINDS):
         # A `Need` cannot express `max_per` or fixed ports, so ask for one instance at a time.
-        # Otherwise the master might book a second instance where it cannot run.
+        # Otherwise the master might set resources aside on an agent where a second instance cannot
+        # run.
         is_single = task.rules.max_per or task.fixed_ports
         if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)

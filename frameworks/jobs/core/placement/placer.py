@@ -51,7 +51,10 @@ class Claim(NamedTuple):
 
 
 class Placer:
-    """A greedy chooser of agents for one version's instances. Attempts in `ended` are ignored."""
+    """Greedy placement of one job version's instances on agents.
+
+    The attempts in `ended` are treated as if they had already ended.
+    """
 
     def __init__(
         self, s: State, job: Job, version: Version, room: Room, ended: Collection[Attempt] = ()
@@ -117,8 +120,8 @@ class Placer:
             return None
         volume_id = volume.id_for(slot.instance)
         site = volumes.find(self._s, self._version, self._room, volume_id)
-        # Check the scheduler's own records too. The cell state does not yet show a volume that a
-        # pending launch is creating.
+        # Check the scheduler's own records for a task that uses the volume. The cell state does not
+        # yet show a volume that a pending launch is creating.
         if site.agent and (location := volumes.location_of(self._s, self._version, volume_id)):
             user = volumes.user_of(self._s, location)
             if user is not None and user not in self._ended:
@@ -159,8 +162,8 @@ class Placer:
         task, free = self._task, self._room.free(agent)
         ports = self._pick_ports(usable(free), seed) if task.ports or self._leads(slot) else []
         if self._leads(slot):
-            # Only the gang's leader needs a port. Rebuild the heap, so that the other members can
-            # use agents without a free port.
+            # The heap of candidate agents has dropped the agents without a free port for the gang's
+            # leader. Rebuild the heap, because the other members do not need that port.
             self._heap = None
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size

@@ -31,7 +31,10 @@ def _ready_indices(job: Job) -> set[int]:
 
 
 def inherit(s: State, changed: Iterable[Job]) -> None:
-    """Update the inherited ranks before a round, and wake the jobs whose rank changes."""
+    """Give each batch job the `Rank` of the services that wait for it (priority inheritance).
+
+    Call this before each scheduling round. Jobs whose rank changes are woken.
+    """
     s.gated = list(filter(_is_gated, dict.fromkeys((*s.gated, *changed))))
     ranks = dict(_inherited_ranks(s))
     for job in (*s.boosted, *ranks):
@@ -79,10 +82,11 @@ def _capped(s: State, job: Job, rank: Rank) -> Rank:
 
 
 def describe_split(s: State, version: Version, inherited: Rank | None = None) -> str:
-    """Warn if a job cannot preempt its owner's batch work because a volume changed a job's role.
+    """Return a warning if different roles keep a job from preempting its owner's batch jobs.
 
     Disk cannot be reserved for the role "*", so jobs that create volumes run in DEFAULT_ROLE
-    instead. The master compares priorities only within one role.
+    instead. An owner's jobs can thus end up in two roles, and the master compares priorities only
+    within one role.
     """
     spec, roles = version.spec, {"*", DEFAULT_ROLE}
     rank = inherited or Rank(spec.priority, spec.type != BATCH)

@@ -1,9 +1,9 @@
 """Find and record which agent holds each volume that a job declares.
 
 The cell state omits unreachable agents, so it cannot prove that a volume does not exist. The
-scheduler therefore stores the chosen agent before it sends the claim that creates a volume. The
-scheduler then uses no other agent for the volume, unless the master rejects that first claim or the
-record is dropped.
+scheduler therefore stores the chosen agent before it sends the launch that creates a volume. The
+scheduler then uses no other agent for the volume, unless the master rejects that first launch or
+the record is dropped.
 """
 
 from __future__ import annotations
@@ -125,7 +125,10 @@ def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None
 
 
 def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
-    """Forget a new volume's agent if the master rejected the first launch to create the volume."""
+    """Delete a volume's record if the master rejected the only launch that could have created it.
+
+    The volume cannot exist in that case, so the next launch may choose any agent.
+    """
     location = _recorded(s, job, attempt)
     if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
         s.volumes.erase(s.journal, location)

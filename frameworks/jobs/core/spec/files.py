@@ -1,7 +1,7 @@
-"""The `files` of a job.
+"""Parse a job's `files` field, which ships local files to the job's tasks.
 
-The definition holds only the list as it was typed, and `files_digest`, the SHA-256 of one upload
-with all the contents. `job apply` packs that upload and adds the digest.
+`job apply` packs the files into one archive and uploads the archive. The job definition stores only
+the list of files and `files_digest`, the archive's SHA-256.
 """
 
 from __future__ import annotations

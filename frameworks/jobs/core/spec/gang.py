@@ -27,7 +27,7 @@ class Gang(NamedTuple):
 
     @property
     def attribute(self) -> str:
-        """The attribute of `same` or `prefer_same`, or an empty string."""
+        """The agent attribute, such as a rack, that the members must or should share, or ""."""
         return self.same or self.prefer_same
 
 

@@ -24,7 +24,8 @@ _ALIASES: Final = {
     "@monthly": "0 0 1 * *",
     "@yearly": "0 0 1 1 *",
 }
-# The most missed cron times to count at once, which keeps the scheduler responsive after an outage.
+# The maximum number of missed cron times to count in one call. The limit keeps the scheduler
+# responsive after a long outage.
 _MAX_CRON_STEPS: Final = 1000
 
 
@@ -71,7 +72,10 @@ class Interval:
         return f"every {duration_text(self.every_s)}"
 
     def next_s(self, after_s: float, applied_s: float) -> float | None:
-        """Return the first time after `after_s`, for a schedule that was set at `applied_s`."""
+        """Return the first scheduled time after `after_s`, or None if no runs are left.
+
+        `applied_s` is the time at which the schedule was applied.
+        """
         passed = self._passed(after_s, applied_s)
         return None if passed == self.count else self._time(passed, applied_s)
 

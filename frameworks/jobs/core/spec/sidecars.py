@@ -17,7 +17,7 @@ _ParseEnv: TypeAlias = Callable[[str, object], Mapping[str, str]]
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A set-up step or a sidecar. Without a `command`, it runs the default of its own image."""
+    """A set-up step or a sidecar. If `command` is None, the default command of `image` runs."""
 
     name: str
     command: str | tuple[str, ...] | None

@@ -1,4 +1,4 @@
-"""Normalize the values in a job definition before `parse_job` reads and the master stores them.
+"""Normalize the values in a job definition before the definition is parsed and stored.
 
     clean({"instances": "4", "timeout": "30min"})  # {"instances": 4, "timeout": "30m"}
 

@@ -70,5 +70,5 @@ def _size_milli(value: object, job: Mapping[str, Any]) -> int:
 
 
 def role_for(volume: Volume | None, role: str) -> str:
-    """Return the role in which a job with this volume runs, given its usual role."""
+    """Return `role`, or DEFAULT_ROLE if the role is "*" and the job creates a volume."""
     return DEFAULT_ROLE if role == "*" and volume is not None and volume.size_milli else role

@@ -83,8 +83,8 @@ class Framework:
     review_s: float = math.inf
     # The jobs whose declared `Need`s cover only some of their waiting instances.
     partly_declared: set[Job] = field(default_factory=set)
-    # For each queue of similar submissions, the `Need` of one of the first jobs. That `Need` is the
-    # template for declaring the rest of the queue.
+    # For each queue of similar submissions, a sample `Need` from a job at the head of the queue.
+    # The sample is copied to request resources for the rest of the queue.
     backlogs: dict[Hashable, Need] = field(default_factory=dict)
 
     @property
@@ -93,7 +93,7 @@ class Framework:
         return None if self.link is None else self.link.room
 
     def booked(self, job: Job) -> Mapping[str, int]:
-        """Return how many instances of a job can start on booked resources, by agent ID."""
+        """Return how many of a job's instances the master has set resources aside for, by agent."""
         room = self.room
         return {} if room is None else room.view.outlook.ready.get(job.name, {})
 
@@ -104,12 +104,16 @@ class Framework:
         return is_listed and job not in self.partly_declared
 
     def active_watchers(self) -> list[Job]:
-        """Return the jobs in `watchers`, except jobs that wait for the master to book resources."""
+        """Return the jobs in `watchers` that could act on a change of the cell state.
+
+        A job that cannot launch until the master sets resources aside for it is omitted, unless the
+        job watches every change.
+        """
         watchers = self.watchers.items()
         return [j for j, always in watchers if always or not self.is_blocked(j) or self.booked(j)]
 
     def kept_agents(self, now_s: float) -> dict[str, Job]:
-        """Map the ID of each agent that is reserved for a restarting instance to that job."""
+        """Return the agents that are held for restarting service instances, as {agent ID: job}."""
         return {v.agent_id: job for (job, _), v in self.vacancies.items() if now_s < v.until_s}
 
     def connect(self, stream: int, instance: str, clock: Clock) -> Link:

@@ -48,9 +48,10 @@ class Ledger:
     """The submissions by number, in ascending order.
 
     Attributes:
-        active: The storage used by active submissions by number, and by shared files by key.
-        history: The storage used by ended submissions.
-        waiters: The dependent jobs, by awaited (number, index). An index of None means all.
+        active: The storage used by each active submission and by each shared file.
+        history: The storage used by each ended submission.
+        waiters: Maps (submission number, index) to the jobs that wait for that index to end. The
+            index is None for jobs that wait for the whole submission.
     """
 
     def __init__(
@@ -80,7 +81,10 @@ class Ledger:
         return job if job is not None and job.id == submission.job_id else None
 
     def containing(self, number: int) -> Submission | None:
-        """Return the submission whose range of numbers, one per index, includes `number`."""
+        """Return the submission that `number` belongs to, or None.
+
+        Each index has its own number. For example, submission 41 with three indices has 41 to 43.
+        """
         position = bisect.bisect_right(self._numbers, number)
         found = self.all[self._numbers[position - 1]] if position else None
         return found if found is not None and number < found.number + found.count else None
@@ -129,10 +133,10 @@ class Ledger:
         self.save(submission)
 
     def recharge(self, submission: Submission) -> None:
-        """Recount a submission's storage in `active`, or in `history` if it has ended.
+        """Update the storage that a submission is charged for.
 
-        For an ended submission, call `Journal.seal` first, because the charge uses the stored
-        sizes.
+        An ended submission is charged to `history` for the size of its stored records. Call
+        `Journal.seal` first in that case, so that the sizes are up to date.
         """
         number, job = submission.number, self.job_of(submission)
         submission.size = self._journal.size_of(_key(number)) or len(store.encode(submission))

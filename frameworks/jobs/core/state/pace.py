@@ -23,11 +23,12 @@ MAX_CLAIMS: Final = 100
 _FRONT_JOBS: Final = 3
 _PER_JOB_S: Final = 3.0
 _MAX_PAUSE_S: Final = 300.0
-# The backoff grows by this fraction for each second that a job is denied, up to _MAX_STRETCH times.
+# Backoff delays grow while the master keeps denying a job's launches. They are multiplied by
+# _STRETCH_PER_S times the seconds since the first denial, clamped between 1 and _MAX_STRETCH.
 _STRETCH_PER_S: Final = 0.05
 _MAX_STRETCH: Final = 8.0
-# After a launch is rejected on an agent, the job avoids the agent for this long, multiplied by the
-# number of such agents.
+# A job temporarily avoids an agent on which a launch was rejected. The base duration is this value
+# times the number of agents with rejections, and at least AGAIN_S.
 _PER_AGENT_S: Final = 0.25
 _QUOTAS: Final = (Rejection.LIMIT, Rejection.GUARANTEE)
 _OWN_FAULTS: Final = (Rejection.INVALID, Rejection.WITHDRAWN, Rejection.GANG)
@@ -37,7 +38,7 @@ class _Refusal(NamedTuple):
     time_s: float
     free: Resources
     message: str
-    # How many members of a gang the agent would have accepted.
+    # For a gang, the number of members that the master would have accepted on this agent.
     accepted: int
 
 
@@ -65,7 +66,10 @@ class Pace:
 
     @property
     def is_denied(self) -> bool:
-        """Whether the latest commit had a rejection other than a conflict."""
+        """Whether the master denied a launch in the latest commit, for example due to a quota.
+
+        Conflicts with other launches and invalid tasks do not count as denials.
+        """
         return self._denied_s < math.inf
 
     @property

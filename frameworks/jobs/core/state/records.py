@@ -44,12 +44,12 @@ class Account(NamedTuple):
 
 
 class Rank(NamedTuple):
-    """The precedence of a job among its owner's work. A greater rank goes first."""
+    """A job's scheduling order among the jobs of its owner. A greater rank starts first."""
 
     priority: int
     is_service: bool
-    # Whether the service lacks ready instances. An update alone does not justify preempting a long
-    # batch task.
+    # False if the job is a service with all instances ready. Updating such a service does not
+    # justify preempting a long batch task.
     is_urgent: bool = True
 
 
@@ -66,7 +66,11 @@ class Read(NamedTuple):
 
 @dataclass(eq=False)
 class Version:
-    """One definition of a job. Versions that run the same task share a `revision`."""
+    """One definition of a job.
+
+    Every version has a new `number`. Versions that run identical tasks, such as before and after
+    `job scale`, share a `revision`.
+    """
 
     number: int
     revision: int
@@ -88,9 +92,9 @@ class Version:
     service_ports: list[int] = field(default_factory=list)
     # Fields of a Marathon app that `document` cannot reproduce. They affect only the Marathon API.
     annotations: dict[str, Any] = field(default_factory=dict)
-    # The dependencies in `after` that only delay this job: batch jobs if this job is a service, and
-    # services if it is a batch job. The names are stored so that a deleted service is not mistaken
-    # for a parent that triggers runs.
+    # The dependencies in `after` that delay this job but never trigger a run. For a service, these
+    # are batch jobs. For a batch job, these are services. The names are stored so that a deleted
+    # service is not mistaken for a parent that triggers runs.
     gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
     # For each template, the jobs that it reads, and whether each must have a ready endpoint.
     template_jobs: Sequence[dict[str, bool]] = field(default=(), metadata=FORMAT_5)
@@ -213,8 +217,8 @@ class Attempt:
     # Whether the agent has begun to kill the task.
     dying: bool = False
     lost_s: float = 0.0
-    # The service for which this batch task is being evicted. Only release 0.3.0 set this field,
-    # which matters if an upgrade interrupts the eviction.
+    # The name of the service for which this batch task is being evicted. Only release 0.3.0 set
+    # this field. The field is still read, in case an eviction was in progress during the upgrade.
     evicted: str = ""
     # The Unix time at which the task's `timeout` expires if the task is never paused.
     deadline_s: float | None = None
@@ -434,13 +438,17 @@ class Slot(NamedTuple):
     avoid: frozenset[str] = NO_AGENTS
     # Only agents whose maintenance starts later than this are eligible.
     up_until_s: float = -math.inf
-    # The agent that the instance has to leave.
+    # If the instance is being moved, the ID of its current agent, which placement must not choose.
     leaves: str = ""
 
 
 @dataclass(slots=True)
 class Want:
-    """A job's instances that are ready to be placed: first `slots`, then the indices in `more`."""
+    """A job's instances that are ready to be placed on agents.
+
+    The instances in `slots` are placed first, and can have individual placement constraints. `more`
+    holds the indices of the remaining instances.
+    """
 
     version: Version
     run: Run | None
@@ -486,7 +494,8 @@ class Job:
     last_result: str | None = None
     # Totals of failed attempts and of runs by outcome.
     totals: dict[str, int] = field(default_factory=dict)
-    # Each parent's number of successful runs when this job's last run started, by parent ID.
+    # Each parent's number of successful runs when this job last used the parents' results, by
+    # parent ID. A parent with a higher total has a new result.
     seen: dict[str, int] = field(default_factory=dict)
     # The resulting version and run of each recent request, by request ID, to detect retries.
     requests: dict[str, list[Any]] = field(default_factory=dict)
@@ -569,9 +578,10 @@ class Job:
 
     @property
     def is_charged(self) -> bool:
-        """Whether the job counts towards the limits of the job store.
+        """Whether the job counts towards the regular storage limits for jobs.
 
-        Ended jobs and unchanged submissions count towards separate limits.
+        Separate limits apply to ended jobs that await deletion, and to submissions that have only
+        their original version and run.
         """
         return not (self.is_as_submitted or self.is_over)
 

@@ -17,7 +17,8 @@ HELD: Final = "jobs/held/"
 # after a registry restore.
 REVISION_LABEL: Final = "mesos_py.job_revision"
 PORTS_LABEL: Final = "mesos_py.job_ports"
-# The `Attempt.version` of an adopted task that may run a definition that the registry has lost.
+# The `Attempt.version` of a task that was adopted after a registry restore, if the scheduler cannot
+# tell which job version the task runs.
 UNKNOWN_VERSION: Final = 0
 # The `Run.message` of a run or a scheduled time whose result a registry restore has lost.
 UNKNOWN_RESULT: Final = "the result is unknown, because the registry was restored or accepted"

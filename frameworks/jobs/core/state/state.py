@@ -1,4 +1,4 @@
-"""All jobs and frameworks, with the journal and timers that every part of the core uses."""
+"""The job scheduler's in-memory state: jobs, frameworks, pending registry writes and timers."""
 
 from __future__ import annotations
 
@@ -48,14 +48,18 @@ def _turn_after_restart(job: Job) -> tuple[float, ...]:
 
 
 def _keeps_uploads(job: Job, version: Version) -> bool:
-    """Return whether to keep a version's uploads, which use quota, because it may run again."""
+    """Return whether to keep a version's uploaded files.
+
+    Uploads count against the user's quota, so they are kept only if the version is likely to run
+    again.
+    """
     if job.active_runs or "delete_after" not in job.current.document:
         return True
     has_files, run = bool(version.document.get("files")), job.last_run
     if job.submission is None or run is None:
         return has_files
-    # Keep the uploads if the user is likely to requeue the submission. Unlike a new submission, a
-    # requeue can skip the indices that succeeded.
+    # Keep the uploads of an unsuccessful submission that the user is likely to requeue. A requeue
+    # is especially useful if some indices succeeded, because a new submission would repeat them.
     return run.state != "succeeded" and (has_files or run.succeeded > 0)
 
 
@@ -109,7 +113,8 @@ class State:
         self._of_account: dict[Account, Framework] = {}
         self._fixed_ports: ranges.Ranges | None = None
         self._pins: Counter[str] = Counter()
-        # Distinguishes task IDs from those of any other process, even after a restore.
+        # Task IDs include this random nonce, so that they differ from the task IDs of every other
+        # scheduler process, even after a registry restore.
         self.nonce, self._launches = new_id(), 0
         self._restore(records)
 

@@ -27,7 +27,8 @@ class Result:
     host: str
     start_s: float
     end_s: float
-    # "succeeded", "failed" or "cancelled", or "pending" if another attempt was to follow.
+    # The index's state after this attempt: "succeeded", "failed", "cancelled", or "pending" if the
+    # index is to run again.
     state: str = "succeeded"
     cause: str = "exit"
     exit_code: int | None = 0

@@ -26,8 +26,8 @@ def withhold(s: State, job: Job) -> None:
         return
     unmet = []
     for number, index, outcome in submission.after:
-        # Treat a dependency that was pruned from the history as met. If the dependency had not been
-        # met, this submission would already have been cancelled.
+        # Treat a dependency that was pruned from the history as met. If the dependency had ended
+        # with the wrong outcome, this submission would have been cancelled at that time.
         if (parent := s.ledger.all.get(number)) is None:
             continue
         state = parent.state if index is None else Progress(s, parent).state_of(index)

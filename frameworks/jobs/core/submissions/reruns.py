@@ -39,7 +39,7 @@ def unsuccessful(job: Job, run: Run) -> int:
 
 
 def check(job: Job, run: Run, chosen: int) -> None:
-    """Raise Conflict unless the ended indices in the index set `chosen` can run again now."""
+    """Raise Conflict if the indices in the bit set `chosen` cannot be rerun now."""
     spec, what = version_for(job, run).spec, f"run {run.number} of job {job.name!r}"
     if spec.instances != run.instances:
         raise Conflict(f"{what} has {run.instances} indices, but the job now has {spec.instances}")

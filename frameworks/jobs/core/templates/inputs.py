@@ -1,4 +1,4 @@
-"""The endpoints that a job's templates read, and the instances that must wait for them."""
+"""Look up the endpoints for a job's templates, and delay launches that lack a required endpoint."""
 
 from __future__ import annotations
 

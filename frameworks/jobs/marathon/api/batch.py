@@ -311,7 +311,10 @@ def _is_new(job: Job) -> bool:
 
 
 def _is_relabelled(job: Job, version: Version) -> bool:
-    """Return whether a version changes labels that running tasks have as environment variables."""
+    """Return whether a version changes a Marathon app's labels without replacing its tasks.
+
+    Marathon tasks get the labels as environment variables, so running tasks would keep old values.
+    """
     same = (each for each in reversed(job.versions.values()) if each.revision == version.revision)
     spec = version.spec
     return spec.task.compat_env == "marathon" and next(same, version).spec.labels != spec.labels
@@ -320,7 +323,8 @@ def _is_relabelled(job: Job, version: Version) -> bool:
 def _suspends_crash_loop(proposal: proposals.Proposal) -> bool:
     """Return whether a crashing app without a health check is being scaled to 0 instances.
 
-    Marathon would already consider the deployment of such an app complete.
+    This change needs no `force`, because Marathon would already consider the app's previous
+    deployment complete.
     """
     job = proposal.job
     has_crashed = job.update is not None and job.update.failures > 0

@@ -135,8 +135,8 @@ def _undo_target(job: Job) -> Version | None:
     if origin is not None and rollbacks.has_worked(job, origin):
         return origin
     stable = [each for each in job.versions.values() if each.stable]
-    # If the deployment redeploys the first stable version, no earlier version is stable. Use any
-    # stable version in that case.
+    # Prefer a stable version from before the deployment. There may be none if the deployment
+    # repeats a version that is already stable, so fall back to any stable version.
     earlier = [each for each in stable if each.number <= number] or stable
     return earlier[-1] if earlier else origin if update.deployment else None
 

@@ -60,7 +60,10 @@ class EventLog:
             self._bytes -= len(self._events.popleft().whole)
 
     def read(self, call: Call, after: str) -> Json:
-        """Return the caller's events after a revision. Raises Refusal if some were dropped."""
+        """Return the events after the cursor `after` that the caller may see, and a new cursor.
+
+        Raises Refusal (410) if the cursor is invalid, or if the log no longer has all those events.
+        """
         (epoch, _, number), first = after.partition("-"), self.count - len(self._events)
         if epoch != self._epoch or not number.isdecimal() or not first <= int(number) <= self.count:
             raise Refusal(410, "events were missed; reconnect and read the apps again")

@@ -129,7 +129,7 @@ class Events:
 
 
 def _status(job: Job, attempt: Attempt, state: str) -> Json:
-    # The version of an ended task may be pruned already.
+    # An ended task's version may have been pruned. The task's start time is then reported instead.
     times = {each.revision: each.time_s for each in job.versions.values()}
     return {
         "appId": f"/{job.name}",

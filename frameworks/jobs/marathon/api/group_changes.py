@@ -166,7 +166,7 @@ def _declare(call: Call, batch: Batch, tree: group_bodies.Tree, implied: set[str
         new.enforces_role = fields.get("enforceRole", old.enforces_role)
         _check_settings(new)
         # Store no record for an existing group whose settings are unchanged. This lets several
-        # owners share a group such as /prod.
+        # owners share a group such as /prod. A record would belong to only one of them.
         exists = name in visible or (name in members and (name in implied or name in stored))
         if name and not (exists and _same_settings(old, new)):
             _set_group(call, batch, new, stored.get(name))

@@ -52,7 +52,7 @@ class Record:
 
 
 class Span(NamedTuple):
-    """A period during which an app had one version. `version` is None if it is no longer known."""
+    """A period during which an app had one version. `version` is None if the version is unknown."""
 
     name: str
     since_s: float
@@ -123,7 +123,7 @@ class GroupStore:
     def replace(
         self, s: State, changes: Mapping[str, Record | None], deployment_id: str, time_s: float
     ) -> None:
-        """Replace the current records of the groups in `changes`, keeping the old as history."""
+        """Replace the records of the groups in `changes`, and keep the old records as history."""
         keys = {each.name: key for key, each in self.records.items() if each.until_s is None}
         for name, new in changes.items():
             if name in keys:

@@ -28,7 +28,7 @@ _EMBEDS: Final = frozenset({"group.apps", "group.groups", "group.pods"})
 
 
 class Snapshot(NamedTuple):
-    """The apps and declared groups at or below a group, by name."""
+    """The contents of a group at one time: app versions and group records, by name."""
 
     apps: Mapping[str, Version]
     groups: Mapping[str, Record]

@@ -26,7 +26,8 @@ def kill_all(call: Call, name: str) -> Response:
 
 def kill_one(call: Call, name: str, task_id: str) -> Response:
     """Kill one task."""
-    # go-marathon derives the app ID by cutting the task ID at its last dot. Find the real app.
+    # The go-marathon client derives the app ID by cutting the task ID at its last dot. That gives
+    # the wrong app ID for mesos-py's task IDs, so look up the app by the task.
     if name.replace("/", "_") == task_id.rpartition(".")[0]:
         name = next((job.name for job in call.apps() if task_id in job.attempts), name)
     if task_id not in (job := call.find_to_change(name)).attempts:

@@ -92,16 +92,17 @@ def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> J
     """
     changed = {key for key in before | after if before.get(key) != after.get(key)} - {"update"}
     if "ports" in changed:
-        # The defaults of `health` and `network` depend on the ports. Keep a named Docker network,
-        # which the app shows only as a bridge.
+        # Update `health` and `network` too, because their defaults depend on the ports. Do not
+        # overwrite a named Docker network, because the Marathon app shows it as a plain bridge.
         changed.add("health")
         if document.get("network") in (None, "host", "bridge"):
             changed.add("network")
     result = {key: value for key, value in document.items() if key in after or key not in changed}
     result |= {key: value for key, value in after.items() if key in changed}
     own, new = document.get("update", {}), after.get("update", {})
-    # Overwrite an `update` setting only if it still has the value converted from the old app.
-    # `proportional` decides for `surge` and `unavailable`.
+    # Overwrite an `update` setting only if it still has the value converted from the old app, so
+    # that custom values survive. Overwrite `surge` and `unavailable` only if `proportional` is
+    # true.
     followed = {key for key, value in before.get("update", {}).items() if own.get(key) == value}
     limits = {"surge", "unavailable"}
     followed = followed | limits if proportional else followed - limits

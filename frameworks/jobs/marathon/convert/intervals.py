@@ -32,7 +32,11 @@ _JAVA_ZONES: Final = {
 
 
 class Interval(NamedTuple):
-    """A repeating interval. `in_days` means that Chronos steps by calendar days."""
+    """An ISO 8601 repeating interval.
+
+    `in_days` is true if Chronos counts the period in calendar days, whose length changes with
+    daylight saving time.
+    """
 
     runs: int | None
     start: datetime | None

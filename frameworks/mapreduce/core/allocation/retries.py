@@ -37,7 +37,10 @@ class Retries:
 
 
 def avoided_by_retries(state: State, job: Job, phase: Phase) -> frozenset[str]:
-    """Return the agents that the next retry avoids, or none if other tasks are waiting too."""
+    """Return the agents that the phase's next retry should avoid.
+
+    The set is empty unless all of the phase's waiting tasks are retries.
+    """
     if not phase.waiting.only_retries():
         return frozenset()
     return Retries(state, job, phase).avoided(phase.waiting.retries()[0])

@@ -44,8 +44,8 @@ def listing(s: State, caller: Caller, query: Mapping[str, str], scope: int | Non
     """Return a page of the submissions that match a query."""
     query = query_of(query, *_KEYS)
     if s.rewind.hold:
-        # The scheduler is on hold, so its list of submissions may be incomplete. A workflow engine
-        # would conclude that the missing jobs have ended.
+        # The registry may be out of date, so submissions may be missing. Fail the request, because
+        # a workflow engine would conclude that the missing submissions have ended.
         raise Unavailable(s.rewind.hold)
     is_visible = cache(partial(may_view, caller))
     candidates = _candidates(s, caller, query, scope)

@@ -52,7 +52,8 @@ class Viewer:
             if job.waits:
                 return job.waits[-1].cause, job.waits[-1].reason
             if job.submission is not None and job.submission.after:
-                # The scheduler has not yet processed this job since starting up.
+                # `job.waits` is empty because the scheduler has not processed this job since
+                # starting up. Infer the cause from the stored dependencies.
                 return "dependency", ""
             return "backoff" if job.retries else "queue", ""
         self._explained += 1
