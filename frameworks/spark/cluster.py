@@ -90,8 +90,8 @@ class SparkCluster:
         self.applications: dict[Application, str] = {}
         self.was_used = False
         self.ui_url = ""
-        # Take the user's PYTHONPATH out of the Spark properties. As a property, it would override
-        # the PYTHONPATH through which executors find uploaded files.
+        # With uploads, pass the user's PYTHONPATH to the workers separately. Left in the Spark
+        # properties, it would replace the search path on which executors find the uploaded files.
         self._python_path = self.conf.pop(settings.PYTHON_PATH, "") if options.uris else ""
         self._ui_port = options.ui_port or settings.UI_PORT.of(conf)
         self._sizing = sizing = settings.Sizing.of(self.conf, python=options.python)

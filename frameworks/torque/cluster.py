@@ -114,7 +114,7 @@ def node_name(hostname: str, number: int) -> str:
 
 
 def build_task(entry: NodeEntry, room: Room, daemon: Daemon, overhead_mb: int) -> TaskInfo:
-    """Build a node's task from what is left of an offer, using reservations first."""
+    """Build the task that runs a batch node, using the offer's reserved resources first."""
     needs = room.take_any(resources_for(entry.size, overhead_mb))
     assert needs is not None, "the plan exceeds the offer"
     if daemon.port is not None:

@@ -19,11 +19,12 @@ FORMAT: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class NodeEntry:
-    """A node whose task was launched or was about to be. Its name is the task id.
+    """The saved record of a batch node that has been launched, or is about to be.
 
     Attributes:
+        name: The node's name, which is also its task ID.
         reserved: The part of the task's resources that is reserved for the role.
-        deadline_s: The Unix time by which its jobs must end, or None.
+        deadline_s: The Unix time by which the node's jobs must end, or None.
     """
 
     name: str

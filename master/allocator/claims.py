@@ -51,8 +51,8 @@ class Gate:
         self._now_s = now_s
         self._ends_s = math.inf
         self._need_name = ""
-        # The `Need` name and task end time for which `check` last selected the bookings that the
-        # transaction may use.
+        # The (`Need` name, end time) of the last tasks that `check` selected usable bookings for.
+        # The selection is repeated only if this pair changes.
         self._opened: tuple[str, float] | None = None
         self._deficit: Quantities = {}
         # By agent ID, the `Need` name and resources of each task charged to this transaction.
@@ -90,7 +90,7 @@ class Gate:
         return booking.is_left_to(self.contender)
 
     def is_booked(self, agent_id: str) -> bool:
-        """Return whether the allocator has booked resources on an agent for the current tasks."""
+        """Return whether an agent has a booking for the tasks that are being checked."""
         bookings = self._headroom.calendar.on(agent_id)
         return any(each.is_for(self.contender, self._need_name) for each in bookings)
 

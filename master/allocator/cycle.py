@@ -256,8 +256,9 @@ class Cycle:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
             if length_s is not None and (contender, agent_id, length_s) in self._backfills:
-                # The framework already has a backfill grant here with the same time limit. The two
-                # grants would be merged, but only one may count against the short-task share.
+                # Skip a framework that has a backfill grant here with the same time limit. A new
+                # grant would be merged with it, although only the new one uses the short-task
+                # share.
                 continue
             try:
                 part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)

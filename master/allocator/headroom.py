@@ -30,11 +30,14 @@ from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-# An agent's free resources are offered in stages, in the order below. "booked" and "backfill"
-# deliver ready bookings, and "backfill" imposes a time limit. "owed" serves unmet role guarantees.
-# "poll" and "target" apply only under a resource plan. "long" is for tasks of any duration, and
-# "short" offers the short-task share. Transactions use "claim", which is "long" without the cap on
-# offer sizes.
+# An agent's free resources are offered in stages, in this order:
+# - "booked": bookings that are ready.
+# - "backfill": ready bookings whose tasks must end within a time limit.
+# - "owed": unmet role guarantees.
+# - "poll" and "target": used only under a resource plan. See `plan.headroom`.
+# - "long": resources for tasks of any duration.
+# - "short": the short-task share.
+# Transactions use "claim", which is "long" without the cap on offer sizes.
 Stage: TypeAlias = Literal["booked", "backfill", "owed", "poll", "target", "long", "short", "claim"]
 BOOKED_STAGES: Final = ("booked", "backfill")
 # No task can run without these, so a zero cap on either blocks the whole offer.
@@ -71,16 +74,16 @@ _TOO_SMALL = Part(EMPTY, "too-small")
 class Headroom:
     """The restrictions that quota, reservations, bookings and offer sizes place on free resources.
 
-    Call `begin` and `load` at the start of a cycle and `charge` for each grant, because the cluster
-    view does not reflect grants until the cycle ends.
+    Call `begin` and `load` at the start of an allocation cycle. Call `charge` for each grant,
+    because the `ClusterView` does not reflect grants until the cycle ends.
 
     Attributes:
-        calendar: A copy of the bookings, less what this cycle has delivered.
-        unready: The bookings in `calendar` that are not ready. The pass took them into account when
-            it placed the ready bookings.
+        calendar: A copy of the bookings, minus the resources granted in this cycle.
+        unready: The bookings in `calendar` that cannot be used yet. The scheduling pass has already
+            allowed for them when it made the ready bookings.
         may_claim: Tests whether the current transaction may use a booking.
-        claim_ends_s: When the tasks of that transaction reach their time limit.
-        holds: The resources withheld for paused tasks, time windows and free GPUs.
+        claim_ends_s: When the tasks of the current transaction reach their time limit.
+        holds: The resources withheld for paused tasks, advance reservations, maintenance and GPUs.
     """
 
     now_s = -math.inf
@@ -225,7 +228,7 @@ class Headroom:
                     self.assume(pair, agent, amounts, -1, short=offer.short)
 
     def discharge(self, bookings: Iterable[Booking]) -> None:
-        """Stop counting `bookings` as usage, because the requester may take their resources."""
+        """Stop counting `bookings` as usage, so that their resources can be taken."""
         for booking in bookings:
             self._charge_bookings((booking,), -1)
             booking.charged = {}
@@ -245,7 +248,7 @@ class Headroom:
             self._charge_bookings(bookings, 1)
 
     def tolerance(self, deficit: Quantities) -> Quantities:
-        """Return how much of the headroom for role guarantees a ready booking may use up.
+        """Return how much a ready booking may take of the resources kept free for guarantees.
 
         The result is `deficit` plus the idle CPUs of paused tasks. The scheduling pass already
         allowed for those CPUs when it made the booking.
@@ -548,9 +551,9 @@ class Headroom:
     def in_the_way(self, contender: Contender, agent: AgentRow, stage: Stage) -> list[Window]:
         """Return the advance reservations and maintenance that restrict an offer or transaction.
 
-        Such a window applies if the new tasks could still be running when it starts. An ordinary
-        offer is checked as a task without a time limit. If every `Need` of the framework has a time
-        limit, the offer is also checked against the shortest of those limits.
+        A transaction is checked with the end time of its tasks. An ordinary offer is checked like a
+        task without a time limit. If every `Need` of the framework has a time limit, the offer is
+        also checked against the shortest of those limits.
         """
         ends = [self.now_s + (self.max_duration_s(stage) or math.inf)]
         if stage == "claim":
@@ -575,9 +578,9 @@ class Headroom:
     def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
         if stage == "claim":
             return self.may_claim
-        # The scheduling pass serves guarantees only for frameworks that declare a `Need`. Any other
-        # framework gets its guarantee here, by taking resources booked for others. It may not take
-        # a booking for which tasks were preempted.
+        # The scheduling pass cannot book resources for a framework that declares no `Need`. To
+        # reach its guarantee, such a framework may take resources booked for others, unless tasks
+        # were preempted for that booking.
         is_owed = not contender.needs and self.is_owed(contender, agent, stage)
         return _is_unpaid if is_owed else partial(_is_offered_to, contender)
 
@@ -651,8 +654,8 @@ class Headroom:
         for name, cap in caps.items():
             # Beyond its guarantee, the role competes normally in a later stage.
             amount = min(cap.maximum, owed.get(name, cap.maximum))
-            # A transaction may take this resource from a reservation instead. So if no unreserved
-            # amount is left, a cap of zero must not block the transaction.
+            # Caps apply only to unreserved resources. If the agent has no unreserved amount of this
+            # resource, a transaction may still use a reservation, so do not block it.
             is_needed = stage != "claim" or name in rest.scalars
             nothing = not amount and name in ESSENTIAL and is_needed
             exhausted = exhausted or nothing

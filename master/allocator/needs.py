@@ -52,9 +52,9 @@ def unmet(
             known[need.name] -= cover(number, known[need.name])
     is_outdated = False
     for number, need in enumerate(needs):
-        # If the framework holds less than its "running" `Need` declares, a task has exited since
-        # the declaration. The leftover resources then belong to other running tasks, so they must
-        # not count towards waiting tasks.
+        # The `Need` named "running" lists tasks that were already launched. If `held` cannot cover
+        # them all, one has exited. Any remainder then belongs to the other running tasks, so stop
+        # before counting it towards waiting tasks.
         if not any(pool.values()) or (is_outdated and need.name != _RUNNING):
             break
         cover(number, need.count)

@@ -17,10 +17,10 @@ from mesos_py.resources.usable import for_role, usable
 def exclusion(
     contender: Contender, agent: AgentRow, reservations: Reservations, *, with_surplus: bool = False
 ) -> str:
-    """Return the skip code that keeps all of a framework's work off an agent, or "".
+    """Return the reason code if a framework may not use an agent at all, or else "".
 
-    An agent with GPUs is open to CPU work only if `with_surplus` is set. The surplus is the CPUs
-    and memory that are not set aside for free GPUs, so an idle agent has none.
+    With `with_surplus`, a framework that sets `uses_gpu_surplus` may use GPU agents too. The
+    surplus is the CPUs and memory that are not set aside for free GPUs, so an idle agent has none.
     """
     owners = reservations.owners(agent)
     if owners and not may_use(contender.role, owners):
@@ -30,7 +30,8 @@ def exclusion(
         return "gpu-only"
     try:
         return "" if contender.allows(agent.agent_id, agent.host) else "constraint"
-    except Exception:  # A broken constraint must not affect other frameworks. Cycles report it.
+    except Exception:
+        # A broken constraint must not affect other frameworks. The allocation cycle reports it.
         return "constraint"
 
 

@@ -117,9 +117,10 @@ class FrameworkNode(Node):
 
 
 class RoleNode(Node):
-    """The sorter node for a role's subtree or, if `own`, for only its direct frameworks.
+    """A node of the sorter's tree that groups frameworks.
 
-    If the node has `members`, it stands for the frameworks of one user in the role.
+    The node normally stands for a role with all its subroles. If `own` is set, it excludes the
+    subroles. If `members` is set, it stands for the frameworks of one user in the role.
     """
 
     __slots__ = ("below", "branches", "frameworks", "members", "own", "parent", "role", "siblings")
@@ -132,8 +133,8 @@ class RoleNode(Node):
     parent: RoleNode | None
     # The sorted list that contains this node.
     siblings: list[RoleNode]
-    # The sorted children, built lazily. `below` has the subroles or users if `branches` is set.
-    # Otherwise, `frameworks` has the frameworks.
+    # The sorted children, built lazily. If `branches` is set, the children are subroles or users,
+    # stored in `below`. Otherwise the children are stored in `frameworks`.
     below: list[RoleNode] | None
     frameworks: list[FrameworkNode] | None
 

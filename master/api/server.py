@@ -51,7 +51,8 @@ class LeaderState:
         self.own_http: Address | None = None
         # The registry error that last kept this master from leading. Cleared once any master leads.
         self.registry_error = ""
-        # Describes a registry that adding or removing --zk has left unused, or returns "".
+        # Adding or removing --zk can leave the previous registry behind, unused. This callback
+        # returns a description of that registry, or "" if there is none.
         self.unused_registry: Callable[[], str] = lambda: ""
         self._detected: Address | None = None
         self._changed = asyncio.Event()

@@ -25,7 +25,7 @@ log = logs.get("master.backup")
 
 
 class LeaderBackups:
-    """The creator of backups in a running master. Use only from the master's event loop."""
+    """A running master's source of registry backups. Use only from the master's event loop."""
 
     def __init__(self, leadership: Leadership, uploads: UploadService, copier: Copier) -> None:
         self._leadership = leadership

@@ -22,7 +22,7 @@ STAMP: Final = DIRECTORY / "fingerprint"
 GROUP: Final = "master.compiled.lib.modules"
 SUFFIX: Final = EXTENSION_SUFFIXES[0]
 
-# The modules to compile. Other modules cannot subclass the classes that they define.
+# The modules to compile. A class defined in one of them cannot be subclassed by uncompiled code.
 MODULES: Final = frozenset(
     f"{package}.{name}"
     for package, names in {

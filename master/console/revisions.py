@@ -99,7 +99,7 @@ SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
 
 
 def require_seen(query: Query, call: op.Call) -> None:
-    """Raise Conflict if the call's target has changed since the page got its `revision`."""
+    """Raise Conflict if the object that `call` modifies has changed since the page showed it."""
     if call.type == op.Call.APPLY_PLAN:
         # A resource plan needs no revision token, because APPLY_PLAN checks `if_version` itself.
         if not call.apply_plan.HasField("if_version"):

@@ -48,8 +48,8 @@ _EXIT_CODES: Final = {
 }
 _SIGNAL_BASE: Final = 128
 _AMOUNT: Final = r"([\w.-]+)(?:\(([\w./-]+)\))?:(\d+(?:\.\d+)?|\[[\d, -]+\])"
-# Matches the resource amounts and framework IDs to rewrite. Quoted names are matched only to be
-# skipped. A lone `rack:1` is an attribute, and does not match.
+# Matches the resource amounts and framework IDs that `sentence` rewrites. Quoted names match too,
+# so that their contents are left alone. An attribute such as `rack:1` does not match.
 _TOKENS: Final = re.compile(
     r"""(?<!\w)(?:'[^']*'|"[^"]*")"""
     rf"|(?<![\w./-])(?P<amounts>{_AMOUNT}(?:;{_AMOUNT})+|(?=(?:cpus|mem|disk|gpus)[:(]){_AMOUNT})"

@@ -232,7 +232,7 @@ def usage_findings(c: Cluster, framework: Framework) -> list[str]:
 
 
 def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED) -> list[str]:
-    """Explain a role's usage and policy, and those of its frameworks that `caller` may view.
+    """Describe a role's usage, its policy, and each of its frameworks that `caller` may view.
 
     Raises NotFound if the role has no frameworks and no policy.
     """

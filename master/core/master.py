@@ -120,7 +120,7 @@ class Master:
             self.cluster.frameworks[framework_id].interrupted = True
 
     def connections_waiting(self, now: Now) -> None:
-        """Record a connection backlog, which extends timeouts: missing peers may be in it."""
+        """Extend the timeouts of missing peers, which may be waiting in the connection backlog."""
         self.cluster.recovery.arrival_s = now.monotonic_s
 
     def framework_call(self, link: int, call: sched.Call, now: Now) -> None:

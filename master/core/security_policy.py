@@ -68,7 +68,7 @@ def is_current(c: Cluster, agent: Agent) -> bool | None:
 
 
 def send_queued(c: Cluster, _: str, now: Now) -> None:
-    """Send the revision to the next agents in the queue."""
+    """Send the current security policy to the next batch of queued agents."""
     state = c.security
     event = agent_pb2.Event(type=agent_pb2.Event.SECURITY_POLICY, security_policy=state.revision)
     count = min(_AGENTS_PER_INTERVAL, _BYTES_PER_INTERVAL // (len(state.revision.packed) + 1))

@@ -56,8 +56,9 @@ class CatchUp:
             self._enqueue(agent.agent_id)
             self._dispatch()
         elif agent.has_history is not None or agent.agent_id.startswith(self._cluster.info.id):
-            # There is nothing to copy: the agent's history is empty, or the agent first registered
-            # with this leader. Any other agent without history support is reported as a gap.
+            # There is nothing to copy. Either the agent's history is empty, or the agent joined
+            # under this leader, which has seen all its tasks. If neither holds, the agent stays in
+            # `uncopied`, and queries can report a gap.
             self._copied.add(agent.agent_id)
 
     def request_all(self) -> None:
@@ -145,9 +146,8 @@ class CatchUp:
         c, agent_id = self._cluster, agent.agent_id
         query = await self._file.read(partial(store.next_query, agent_id=agent_id))
         page = await self._fetch(agent, query)
-        # A record may have another agent ID. Keep the record if that is a former ID of this agent.
-        # Skip it if the ID belongs to a connected agent, whose work directory must have been
-        # cloned.
+        # Records can carry a different agent ID, usually a former ID of this agent. If that ID
+        # belongs to another connected agent, the work directory was cloned, so skip those records.
         named = {each.task.agent_id.value for each in page.records} - {agent_id}
         foreign = {each for each in named if each in c.agents and c.agents[each].connected}
         now_s = self._clock.now().wall_s

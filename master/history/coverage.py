@@ -17,8 +17,8 @@ _MAX_NAMED: Final = 3
 def coverage(db: Db, since_s: float, uncopied: Mapping[str, float]) -> history_pb2.Coverage:
     """Describe the gaps in the history since `since_s`.
 
-    `uncopied` has the agents whose history this term has not copied. Each value is the time at
-    which the agent was lost, or infinity if the agent is not lost.
+    `uncopied` has the agents whose history this leader has not copied yet. Each value is the time
+    at which the agent was lost, or infinity if the agent is not lost.
     """
     found = history_pb2.Coverage()
     if (until_s := get_meta(db, "pruned_until")) > since_s:

@@ -54,8 +54,8 @@ _PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
-# The indexes start with the six-hour period of the launch. This always-true condition lists all
-# periods, so that SQLite can seek within each one instead of scanning the index.
+# The first column of each index is the launch time, in six-hour periods. This always-true condition
+# lists all periods, so that SQLite can seek within each one instead of scanning the index.
 _EACH_PERIOD: Final = f"""{OWN_PERIOD} IN (
     WITH RECURSIVE periods (period) AS (
         SELECT -1 UNION ALL SELECT ({_NEXT_PERIOD}) FROM periods WHERE period IS NOT NULL
@@ -168,7 +168,7 @@ def _lost_work(details: bytes) -> bool:
 
 
 def _paused_part(details: bytes, length_s: float) -> float:
-    """Return the fraction of its lifetime that a task was paused. Only the total is recorded."""
+    """Return the fraction of its lifetime, `length_s`, that a task spent paused."""
     paused_s = pb.Task.FromString(details).pause.total_seconds
     return min(paused_s / length_s, 1.0) if paused_s > 0 and length_s > 0 else 0.0
 

@@ -53,7 +53,8 @@ class HistoryReader:
     ) -> tuple[pb.Task, str] | None:
         """Return the latest visible launch of a task, and the agent that has its sandbox.
 
-        Returns None if the file is unusable. Raises Conflict if several frameworks have the ID.
+        Returns None if there is no match or the history is unavailable. Raises Conflict if several
+        frameworks have a task with this ID.
         """
         if (recorder := self._recorder) is None:
             return None

@@ -35,7 +35,7 @@ _MAX_CACHED: Final = 4096
 
 
 class Profile(NamedTuple):
-    """The columns that many launches share. Storing them once halves the cost of a write."""
+    """The columns that many tasks have in common. Storing them once halves the cost of a write."""
 
     kind: int
     rank: int
@@ -58,7 +58,10 @@ class Profile(NamedTuple):
         return int.from_bytes(digest, signed=True)
 
     def seed(self) -> int:
-        """Return the CRC seed for the `origin` column, a hash of kind, framework and agent ID."""
+        """Return a CRC of `kind` and the framework ID.
+
+        Continuing this CRC over the agent ID gives the value of the `origin` column.
+        """
         return zlib.crc32(self.framework_id.encode(), self.kind)
 
 
@@ -99,8 +102,8 @@ class Encoder:
         user = None if extras is None else extras.user
         key = id(framework.info), id(task.resources), task.role, task.state, user, not launched_s
         profile, number, seed, details, _ = self._shared.get(key) or self._add(key, framework, task)
-        # Parse and filter the statuses only if there are more than usual. A typical task just keeps
-        # its last two serialized statuses.
+        # Only the last two statuses are stored. If the task has more statuses than usual, choose
+        # them with `kept_statuses`. Typical tasks skip this step, which requires parsing.
         if len(statuses) > (3 if task.state == TASK_FINISHED else 2):
             statuses = tuple(map(pb.TaskStatus.SerializeToString, kept_statuses([*task.statuses])))
         for raw in statuses[-2:]:

@@ -78,9 +78,9 @@ _PRESUMED_STATES: Final = (
 def corrects(estimate: str, recorded: str) -> str:
     """Return the SQL condition under which an agent's estimate overrides the recorded end time.
 
-    A master learns of a host's reboot only afterwards, so its end time includes the downtime. The
-    agent's estimate may shorten such a record, but never replaces a task result that the master
-    received.
+    If a reboot kills a task, the master notices only later, so the end time that it records
+    includes the downtime. The agent's estimate may shorten such a record, but never replaces a task
+    result that the master received.
     """
     return f"""{estimate}.rank = {ESTIMATED} AND {recorded}.rank = {FROM_MASTER}
         AND ({recorded}.kind = {EXECUTOR} OR {recorded}.state IN {_PRESUMED_STATES})"""
@@ -172,7 +172,7 @@ def _retention_time(db: Db, wall_s: float, elapsed_s: float) -> float:
 def prune(db: Db, limits: Limits, wall_s: float, elapsed_s: float = 0.0) -> None:
     """Delete the oldest launches that exceed the limits, and record the cutoff time.
 
-    `elapsed_s` is the monotonic time since the last call that passed `elapsed_s`.
+    `elapsed_s` is the monotonic time that has passed since `_retention_time` was last advanced.
     """
     now_s = _retention_time(db, wall_s, elapsed_s)
     until_s = 0.0
@@ -192,7 +192,10 @@ def prune(db: Db, limits: Limits, wall_s: float, elapsed_s: float = 0.0) -> None
 
 
 def begin_term(db: Db, epoch: int, now_s: float, *, damaged: bool) -> None:
-    """Record the history gap before this leader term, or before a `damaged` file was replaced."""
+    """Record that this master may have missed tasks before it became the leader.
+
+    Pass `damaged` if the gap is instead due to a damaged history file that was just replaced.
+    """
     previous = get_meta(db, "epoch")
     # A cluster's first leader term has no gap before it.
     if previous or epoch > 1 or damaged:

@@ -70,12 +70,14 @@ def realm_for(guard: Guard, method: str) -> Realm:
 
 
 class JobHost:
-    """The job scheduler of one leader term. Use only from the event loop thread.
+    """The supervisor of the job scheduler process. Use only from the event loop thread.
+
+    Each leader term has its own `JobHost`.
 
     Attributes:
         enabled: False with `--jobs off`.
-        is_up: Whether a child is running and has loaded its records.
-        restarts: The number of children that have failed in this term.
+        is_up: Whether the process is running and has loaded its records.
+        restarts: The number of times that the process has failed in this term.
     """
 
     def __init__(
@@ -248,7 +250,7 @@ class JobHost:
     async def _serve(self, child: Child) -> str:
         """Exchange messages with the job scheduler until an exception occurs.
 
-        Returns only if the job scheduler cannot load its records, with the reason.
+        If the job scheduler cannot load its records, return its error message instead.
         """
         self._sent_acls = None
         while True:

@@ -102,7 +102,10 @@ class Requests:
 
 
 def _next_ids(queue: dict[int, Input.Forwarded]) -> list[int]:
-    """Return the ID of the first request, plus the IDs of identical polls for events."""
+    """Return the IDs of the queued requests that the next reply will answer.
+
+    This is the first request and, if it is a long poll for events, all identical requests.
+    """
     first = next(iter(queue.values()))
     request = first.request
     if request.path != _EVENTS or AFTER not in request.query:

@@ -34,7 +34,7 @@ def check_request(c: Cluster, request: Request) -> None:
 
 
 def reported_tasks(c: Cluster) -> Iterator[Task]:
-    """Yield newly reported job tasks that may have started before the last restore or accept."""
+    """Yield newly reported tasks of jobs that a restored or accepted registry may not know of."""
     until_s = c.identity.record.rewind.restore_time.nanoseconds / 1e9 + _CLOCK_ERROR_S
     for agent_id in sorted(each for each in c.identity.reported if each in c.agents):
         for framework_id, task_id in sorted(c.agents[agent_id].tasks):

@@ -15,7 +15,7 @@ _PEER = "job scheduler"
 
 
 class OwnerStreams:
-    """The scheduler streams of one job scheduler process, keyed by that process's numbers.
+    """The scheduler API streams that one job scheduler process has opened to the master.
 
     `wake` is called when there are events for `fill` to send.
     """

@@ -31,7 +31,8 @@ MAX_BYTES: Final = 448 * 1024
 MAX_ENTRIES: Final = {"consumer": 10_000, "group": 32, "interval": 48}
 # Bounds the work of checking: consumers x groups x intervals.
 MAX_CELLS: Final = 200_000
-# The maximum of groups times host-owning consumers. The allocator keeps a `Book` for each pair.
+# The allocator keeps a `Book` for each pair of a group and a consumer that owns hosts. This is the
+# maximum number of such pairs.
 MAX_HOST_BOOKS: Final = 256
 # The maximum total number of host names in all `owned_hosts` settings.
 MAX_OWNED_HOSTS: Final = 200_000

@@ -39,7 +39,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     if "chdir" in options:
         host.enter(options["chdir"])
         base["PWD"] = os.getcwd()
-    # A nested step shares resources, because waiting for its enclosing step would deadlock.
+    # An srun inside another step behaves as with --overlap. Otherwise it could wait forever for the
+    # resources of the step that started it.
     number, tasks = _admit(step, registry, "overlap" in options or environment.IN_STEP in own)
     ranks: dict[int, int] = {}
     try:

@@ -50,8 +50,8 @@ def shortfalls(plan: Plan, limits: Limits, lifetimes_s: Mapping[str, float]) -> 
         if not found or new.gang or found[-1].gang or found[-1].size != size:
             found.append(new)
         elif not limits.one_per_agent:
-            # Merge requests of the same size. With `one_per_agent`, keep asking for one node only:
-            # the master might otherwise free resources for several nodes on one agent.
+            # Merge consecutive requests of the same size. With `one_per_agent`, the extra request
+            # is dropped instead, because the master might make room for both nodes on one agent.
             found[-1] = replace(found[-1], count=found[-1].count + 1)
     return found
 

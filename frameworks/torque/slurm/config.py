@@ -90,8 +90,10 @@ class Settings:
 def server_text(settings: Settings, future_nodes: int, *, confined: bool = False) -> str:
     """Render slurm.conf for slurmctld and client commands.
 
-    `future_nodes` is the number of additional placeholder nodes, which sinfo does not show. If
-    `confined`, slurmctld listens only on its address, and must be started `with_hostname`.
+    Args:
+        future_nodes: The number of additional placeholder nodes, which sinfo does not show.
+        confined: Whether slurmctld listens only on `settings.address`. If so, start slurmctld with
+            the command prefix from `with_hostname`.
     """
     lines = _common(settings, settings.directory)
     if confined:

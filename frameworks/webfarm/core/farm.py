@@ -99,8 +99,8 @@ class Farm:
         self._launch_count = 0
         # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
-        # By task ID, the site version of each instance that failed to start on an agent where no
-        # current instance has served. The agent may be at fault in these cases.
+        # The failed starts that a faulty agent may have caused. Maps each task ID to the version of
+        # the site that the task tried to serve.
         self._failed_starts: dict[str, int] = {}
         # Drain deadlines of evicted instances.
         self._evictions: dict[str, float] = {}
@@ -159,7 +159,7 @@ class Farm:
         return max(0, min(capacity, self.pool.rules.max_size - len(self.pool)))
 
     def needs(self, now_s: float) -> list[Need]:
-        """Return the demand to declare to the master: current instances, then the next instance."""
+        """Return the demand to declare to the master: the current servers, and at most one more."""
         if not self.to_start(now_s):
             active = [member for member in self.pool if member.phase <= Phase.SERVING]
             return held_needs("web servers", active, service=True)

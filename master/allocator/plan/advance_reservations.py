@@ -52,9 +52,9 @@ def floors(
             changes_s = min(changes_s, window.end_s if is_due else window.start_s - notice_s)
             if not is_due:
                 continue
-            # The reserving role may span several leaf consumers. Credit the reservation first to
-            # the leaves that run tasks on the agent, and the remainder to the reserving role's own
-            # leaf.
+            # The subroles of the reserving role may belong to different leaf consumers. Credit each
+            # of those consumers with what it uses on the agent. The unused remainder goes to the
+            # consumer of the reserving role itself.
             left = least(windows.amounts_of(window, agent), counted)
             for (_, role), held in book.holdings.get(agent.agent_id, {}).items():
                 if windows.is_for(window, role):

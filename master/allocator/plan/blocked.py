@@ -15,21 +15,24 @@ from master.allocator.roles import Contender
 
 
 class Blocked:
-    """The frameworks that the plan's limits or ownership keep from one group's free resources."""
+    """The frameworks that were denied a group's free resources because of limits or ownership."""
 
     def __init__(self) -> None:
-        # For each refused framework, the lowest allowance (the amount it could still take) at a
-        # refusal. The framework is retried when its allowance rises.
+        # The most that the plan allowed each framework to take when it was refused. The framework
+        # is retried once this allowance rises. After several refusals, the lowest value is kept.
         self._allowances: dict[Contender, Quantities] = {}
-        # For each resource that has run out in the shared pools, the indexes of the leaf consumers
-        # that were still considered for offers.
+        # When the shared pools run out of a resource, most consumers are skipped. This maps each
+        # such resource to the indexes of the leaf consumers that were not skipped.
         self._asked: dict[str, set[int]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._asked or self._allowances)
 
     def skip_all_but_owners(self, room: Room) -> set[int]:
-        """Record that only consumers below their ownership get offers. Return their indexes."""
+        """Return the indexes of the consumers that hold less than they own.
+
+        All other consumers are recorded as skipped, so that `release` can retry them later.
+        """
         owners, name = room.idle_owners(), room.column.name
         self._asked[name] = owners & self._asked.get(name, owners)
         return owners
@@ -38,7 +41,7 @@ class Blocked:
         self._allowances[contender] = least(allowance, self._allowances.get(contender, allowance))
 
     def lower(self, contenders: Iterable[Contender]) -> None:
-        """Reset the frameworks' recorded allowances, so that any allowance triggers a retry."""
+        """Set the frameworks' allowances to zero, to retry them once they may take anything."""
         for contender in contenders:
             if contender in self._allowances:
                 self._allowances[contender] = {}

@@ -308,8 +308,8 @@ class Book:
     def available(self, leaf: Node, lent_cpus: int = 0) -> dict[str, int]:
         """Return how much more a leaf consumer may hold under the plan's limits and ownership.
 
-        `lent_cpus` is the CPUs of paused tasks. These CPUs count as free, although the paused tasks
-        also still hold them.
+        `lent_cpus` is added to the free CPUs. It corrects for CPUs that paused tasks have lent out
+        but that still count as their usage.
         """
         rooms = self.rooms
         if lent_cpus:
@@ -331,7 +331,10 @@ class Book:
         return tightest(column, node, self.other_rooms(column.name), self.tree.owner)
 
     def other_rooms(self, name: str) -> Others:
-        """Return the host owner and the `Room` for resource `name` of each sibling `Book`."""
+        """Return the accounting for one resource in each other `Book` of the group.
+
+        Each entry has the consumer that owns that book's hosts, and the book's `Room` for `name`.
+        """
         others = (each for each in self.siblings if each.sizes and name in each.names)
         return [(each.tree.owner, each.rooms[each.names.index(name)]) for each in others]
 
@@ -407,7 +410,8 @@ class Book:
     def put(self, agent_id: str, held: Mapping[Pair, Quantities], *, is_news: bool = True) -> None:
         """Replace the record of the resources that each framework holds on an agent.
 
-        Pass `is_news=False` when only undoing tentative charges, which cannot change the targets.
+        Pass `is_news=False` if the call only undoes trial allocations. The consumers' targets are
+        then not marked as outdated.
         """
         before = self.holdings.pop(agent_id, _NO_HOLDINGS)
         if held:
@@ -451,7 +455,7 @@ class Book:
     def grant(self, agent_id: str, pair: Pair, amounts: Quantities) -> Node:
         """Count an offer as usage, and return the framework's leaf consumer.
 
-        The consumer moves behind consumers of equal rank in the offer order.
+        The consumer then loses ties in the offer order, so that equal consumers take turns.
         """
         leaf = self.charge(agent_id, pair, amounts)
         self._turns[leaf.index] = self._turn = self._turn + 1

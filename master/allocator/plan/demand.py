@@ -38,16 +38,18 @@ class State(StrEnum):
 
 @dataclass(slots=True)
 class Evidence:
-    """The recent behaviour of a framework in one role.
+    """The recent behaviour of a framework in one role, from which its demand is inferred.
 
     Attributes:
-        idle: By group, when an idle framework is next polled with an offer.
-        task: The mean size of the tasks of its last launch.
-        launched: The tasks that the framework has launched.
-        proven: The tasks launched on reclaimed resources since the target was last reached.
-        lapsed_until_s: Until when nothing is reclaimed for the framework, because it declined
+        idle: For each group in which the framework is idle, when to try another offer.
+        task: The mean task size of the framework's last launch.
+        launched: The number of tasks that the framework has launched.
+        proven: The number of tasks launched on reclaimed resources. A higher count allows more to
+            be reclaimed at once. `forget_proof` resets the count.
+        lapsed_until_s: Nothing is reclaimed for the framework until this time, because it declined
             reclaimed resources.
-        steered_s: By need, oldest first, when claims began to be rejected for their placement.
+        steered_s: By `Need` name, when the allocator began to reject launches in order to steer
+            them to preferred agents. The oldest entry is first.
     """
 
     idle: dict[str, float] = field(default_factory=dict)
@@ -160,7 +162,7 @@ class Demand:
         return was_idle
 
     def forget_proof(self, contender: Contender) -> None:
-        """Reset a framework's launch record, so that reclaim for it restarts with a few tasks."""
+        """Reset `Evidence.proven`, so that the next reclaim for a framework starts small."""
         if contender in self._evidence:
             self._evidence[contender].proven = 0
 

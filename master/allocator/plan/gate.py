@@ -17,10 +17,11 @@ from mesos_py.resources import Resources
 class PlanGate(Gate):
     """A `Gate` that also keeps transactions from bypassing a resource plan's offer order.
 
-    Bookings protect only frameworks that declare a `Need`. To protect the other frameworks, a
-    transaction may not exceed its consumer's target on an agent that a consumer below its target
-    wants and could use. Tasks launched for a named `Need` must also follow the placement order for
-    owned hosts.
+    Suppose that consumer `a` has reached its target and consumer `b` has not. A transaction of `a`
+    is then rejected on any agent that `b` wants and could use. This protects frameworks that
+    declare no `Need`, and so have no bookings.
+
+    Tasks launched for a named `Need` must also use preferred agents, such as owned hosts, first.
     """
 
     _headroom: PlanHeadroom
@@ -44,7 +45,9 @@ class PlanGate(Gate):
         return Skip("plan", text, agent_id)
 
     def _fills_first(self, book: Book, leaf: Node, resources: Resources) -> Book | None:
-        """Return the `Book` of preferred agents, such as owned hosts, that could fit the task.
+        """Return a `Book` of agents that the task should use instead, such as owned hosts.
+
+        The caller rejects the task unless the result is None.
 
         A framework cannot see who owns a host, and may commit a task before the allocator has
         booked an agent for it. Rejecting the task makes the framework wait for that booking.

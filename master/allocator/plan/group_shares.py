@@ -57,7 +57,8 @@ class GroupShares:
             for part in parts:
                 add(node.held, part.held)
         if level == 0 and not path[0].holds_any(wait.size):
-            return True  # The group's shares are not rounded, so they may be less than one task.
+            # Always allow a consumer's first task. Its share is not rounded, and may be smaller.
+            return True
         nodes = path[level:-1] or path[-1:]
         if rounds_up:
             return all(node.is_short_of_share(wait.size) for node in nodes)
@@ -141,7 +142,10 @@ class GroupShares:
         return found
 
     def _wanted_at_home(self, survey: Survey, index: int) -> Quantities:
-        """Return a consumer's demand for its own hosts, counting tasks that run elsewhere."""
+        """Return how much of its own hosts a consumer would use if its running tasks moved there.
+
+        Waiting tasks that fit on those hosts are included.
+        """
         book = survey.book
         found = dict(self._held.get(index, {}))
         for wait, count in self._policy.at_home.items():

@@ -45,7 +45,7 @@ class Guesser:
         self.wake_s = math.inf
 
     def hurry(self, contender: Contender) -> None:
-        """Have the framework's inferred demand, if any, revised before the next scheduling pass."""
+        """Request an immediate update of a framework's inferred demand, if it has any."""
         if contender in self._scheduler.guesses:
             self._due_s = self.wake_s = -math.inf
 

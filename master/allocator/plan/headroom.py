@@ -1,10 +1,10 @@
 """Decide, under a plan, which frameworks are offered an agent and how much of it.
 
-After its bookings, each agent goes through these stages:
+After its booked resources are offered, each agent goes through these stages:
 
 - "poll": an idle framework that has had no offer for a while gets one.
-- "target": leaves below their target get the difference, owners first.
-- "long": the rest goes to anyone whom the hard rules allow.
+- "target": consumers below their target get the difference. Those below their ownership go first.
+- "long": the rest goes to any framework, within the plan's limits and ownership.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class PlanHeadroom(Headroom):
         return self.copy_under(self.state.copy(), self._scheduler, view)
 
     def copy_under(self, state: PlanState, scheduler: Scheduler, view: ClusterView) -> PlanHeadroom:
-        """Return an independent copy that enforces the plan in `state`, with `begin` called."""
+        """Return a copy that enforces the plan in `state`. The caller need not call `begin`."""
         made = PlanHeadroom(self.options, self._roster, self._agents, self.admission.copy())
         made.now_s = self.now_s
         made.set_state(state, scheduler)
@@ -161,8 +161,8 @@ class PlanHeadroom(Headroom):
         order = book.order()
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
-        # As a shortcut, consider only owners once the shared pools are empty. The shortcut is not
-        # valid with advance reservations or paused tasks, whose CPUs others may still use.
+        # To save time, skip the consumers that cannot take anything. Do not skip any if there are
+        # advance reservations or paused tasks, whose CPUs are available outside the shared pools.
         for room in () if agent.windows or self._loans else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
@@ -342,8 +342,8 @@ class PlanHeadroom(Headroom):
                 # If the consumer holds less than it owns on the preferred agents, the scheduling
                 # pass reclaims resources there. Another group is used only if that reclaim fails.
                 is_reclaiming = reclaims and other.key(leaf.index)[0] == OWN
-                # Declining an offer marks a framework as idle in the whole group. That mark says
-                # nothing about which agents to prefer within one group, so ignore it there.
+                # Do not send a framework to another group in which it has declined offers. Declines
+                # are recorded per group, so they cannot decide between two books of one group.
                 is_idle = other.group is not book.group and self.state.demand.is_idle(
                     contender, other.group.name
                 )
@@ -421,7 +421,10 @@ def _exceeds(amounts: Quantities, most: Quantities) -> bool:
 
 
 def _poll_size(book: Book, contender: Contender) -> dict[str, int]:
-    """Return what a framework's consumer would hold if all consumers had demand, in whole slots."""
+    """Return the usage up to which an idle framework's consumer gets a trial offer.
+
+    This is what the consumer owns, plus its share of the capacity rounded up to whole slots.
+    """
     leaf, found = book.leaf(contender.role), {}
     for column in book.columns:
         slot = book.slot.get(column.name) or 1

@@ -13,8 +13,8 @@ from typing import NamedTuple, TypeAlias
 from master.allocator.plan.room import Room
 from master.allocator.plan.tree import UNLIMITED, Column, Node
 
-# For each other `Book` of a group: the consumer that owns its hosts, and its `Room` for one
-# resource.
+# The accounting for one resource in the rest of a group: a (host owner, `Room`) pair for each other
+# `Book`. The owner is None for unowned agents.
 Others: TypeAlias = Sequence[tuple[Node | None, Room]]
 
 
@@ -43,8 +43,8 @@ def tightest(column: Column, node: Node, others: Others, owner: Node | None) -> 
     index, found = node.index, overall(column, node, others)
     if owner is None:
         return found
-    # Usage on a parent consumer's hosts counts against `share_limit`, and usage on another leaf
-    # consumer's hosts against `borrow_limit`. Sum only the hosts of the same kind as `owner`'s.
+    # The limit depends on who owns the hosts: `share_limit` applies if the owner has children, and
+    # `borrow_limit` if it has none. Select the other hosts that fall under the same limit.
     alike = [
         room
         for each, room in others

@@ -41,10 +41,11 @@ class Loans:
             self._stale.add(agent_id)
 
     def extra_cpus(self, placed: Mapping[str, Book], book: Book, agent_id: str) -> int:
-        """Return the CPUs that `book` counts twice, plus paused tasks' idle CPUs on `agent_id`.
+        """Return how many more CPUs are available than `book` shows, because of paused tasks.
 
-        Idle CPUs on other agents are excluded. Counting them would let a task on this agent take
-        CPUs that must stay free for their owner.
+        The result has two parts: borrowed CPUs, which `book` counts twice, and the idle CPUs of
+        paused tasks on `agent_id`. Idle CPUs on other agents are excluded. Counting them would let
+        a task on this agent take CPUs that must stay free for their owner.
         """
         for each in self._stale:
             if (own := placed.get(each)) is not None:

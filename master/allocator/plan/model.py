@@ -212,8 +212,8 @@ class Plan:
     ) -> dict[str, Any]:
         """Return a consumer's explicit settings in the plan file, without defaults or inheritance.
 
-        Set `on_hosts` to get the settings for the group's owned hosts, where a `lend_limit` that
-        names no group also applies.
+        An `owned` or `lend_limit` setting that names no group normally applies only to the default
+        group. With `on_hosts`, which is for owned hosts, such a setting applies to any group.
         """
         consumer = self.consumers.get(path)
         if consumer is None:

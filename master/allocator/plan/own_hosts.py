@@ -62,7 +62,10 @@ class OwnHosts:
         return found
 
     def _take(self, wait: Wait, *, at_least: int) -> int:
-        """Deduct capacity for `wait`'s tasks. Return their number, or 0 if below `at_least`."""
+        """Set aside capacity for as many tasks of `wait` as fit, and return their number.
+
+        If fewer than `at_least` tasks fit, nothing is set aside and the result is 0.
+        """
         counts, left = dict[str, int](), wait.count
         for book, agents in self._books:
             for agent in self._policy.reach.agents(agents & self._policy.agents_for(wait)):

@@ -54,9 +54,9 @@ class PlanPolicy(Retargeting):
         for survey in surveys:
             pool, self._groups[survey.book.name] = self._pools[survey.book.name], group
             usable = (wait for wait in self.waits if self.agents_for(wait) & pool.agents)
-            # Skip fair-share protection if an owner is waiting for resources that it owns here. The
-            # protection would keep that owner from pausing tasks, or from reclaiming its hosts for
-            # a gang that also needs other agents.
+            # Ownership overrides fair shares, so do not protect the running tasks while a consumer
+            # waits for resources that it owns here. Otherwise that consumer could not pause those
+            # tasks, or reclaim its hosts for a gang that also needs other agents.
             if not any(units_within_guarantee(self, wait, [pool]) for wait in usable):
                 group.protect(survey)
 
@@ -71,8 +71,8 @@ class PlanPolicy(Retargeting):
             leaf = book.tree.by_path[node.key.consumer]
             node.guarantee = book.guarantee(leaf)
             if leaf in owners:
-                # Some of this consumer's tasks fit on its own hosts, and must not reclaim here. Cap
-                # the guarantee at the demand of the remaining tasks.
+                # Tasks that fit on the consumer's own hosts must not preempt on these agents.
+                # `node.want` excludes those tasks, so cap the guarantee at that demand.
                 node.guarantee = {n: min(m, node.want.get(n, 0)) for n, m in node.guarantee.items()}
             # For resources that the plan does not count, a consumer's share is its whole demand.
             shares.divide(node, node.want | book.target(leaf))
@@ -97,8 +97,8 @@ class PlanPolicy(Retargeting):
         if node.key.kind == "consumer":
             index = self.books[0].tree.by_path[node.key.consumer].index
             keys = [(book.key(index)[:3], book.owner) for book in self.books]
-            # Use a consumer's sort key on owned hosts only while it is below its target there.
-            # Otherwise, merely holding nothing on those hosts would move the consumer forward.
+            # Ignore owned hosts on which the consumer has reached its target. Otherwise a consumer
+            # would rank early merely because it runs nothing on another consumer's hosts.
             counted = [key for key, owner in keys if not owner or key[0] < IDLE_OWNER]
             return min(counted) if counted else max(key for key, _ in keys)
         if len(self.pools) == 1:
@@ -117,8 +117,8 @@ class PlanPolicy(Retargeting):
         return {name: milli for name, milli in capacity.items() if name not in self.options.unfair}
 
     def is_assured(self, contender: Contender) -> bool:
-        # The current shares already assume the worst case: a plan's targets treat `HUNGRY`
-        # frameworks as having unlimited demand.
+        # Unlike the base class, compare with the current shares. Under a plan, they already assume
+        # unlimited demand from each framework that may want more (`State.HUNGRY`).
         users = (pool.shares.path(*contender.pair)[-2] for pool in self.pools)
         return all(covers(user.share, user.held) for user in users)
 
@@ -126,8 +126,8 @@ class PlanPolicy(Retargeting):
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
         if wait.is_guess and self.is_served_at_home(self._book(pool), wait):
-            # Do not reclaim here. Inferred demand counts in every `Book`, but the consumer must
-            # reclaim its own hosts first.
+            # The tasks fit on the consumer's own hosts, so never preempt for them in this pool. The
+            # check is needed because inferred demand is counted in every pool.
             return math.inf
         if self.is_preview:
             return -math.inf
@@ -146,9 +146,9 @@ class PlanPolicy(Retargeting):
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):
             return False
-        # The deadband suppresses fair-share reclaim for a consumer that is close to its target.
-        # Check it only once per scheduling pass, so that a reclaim that has begun reaches the
-        # target.
+        # The plan's `deadband` setting prevents preemption for a consumer that is close to its
+        # target. Cache the first result, or preemption would stop as soon as the consumer got
+        # close.
         key = pool.name, wait
         if key not in self._beyond_deadband:
             self._beyond_deadband[key] = self._is_beyond_deadband(pool, wait)
@@ -231,7 +231,7 @@ class PlanPolicy(Retargeting):
 
 
 def _level(pool: Pool, wait: Wait, rival: Node) -> int:
-    """Return the depth at which `wait`'s share-tree path has `rival` as a sibling."""
+    """Return the level of the share tree at which `wait` competes with the node `rival`."""
     if rival.key.kind == "consumer":
         return 0
     path = pool.shares.path(*wait.contender.pair)

@@ -21,8 +21,8 @@ from master.allocator.scheduler.units import Unit, Units
 
 def surplus(state: PlanState, units: Units, now_s: float) -> Iterator[Notice]:
     """Yield preemption notices for the excess tasks of `rebalance` consumers, cheapest first."""
-    # Deduct each victim from a copy of the state. A limit spans all `Book` objects of a group, so a
-    # victim in one book also reduces the excess in the others.
+    # Track the victims in a copy of the state. A limit applies to a whole group, so a victim in one
+    # `Book` also reduces its consumer's excess in the group's other books.
     remaining, taken = state.copy(), set[Unit]()
     for book in remaining.books.values():
         for agent in (each for each in remaining.agents_in(book) if each.windows):

@@ -45,7 +45,7 @@ class Report:
         return "; ".join([*self._position(book, leaf), *causes])
 
     def of_role(self, role: str, contender: Contender | None = None) -> list[str]:
-        """Describe the state of a role's consumer in each non-empty `Book` that concerns it.
+        """Describe the state of a role's consumer on each set of agents that it uses or may use.
 
         If `contender` is given, its waiting tasks are omitted, because `explain_needs` covers them.
         """

@@ -20,15 +20,15 @@ from master.allocator.quantities import Quantities
 
 
 class Slots:
-    """The slots of a group.
+    """A converter between the slots of one resource group and amounts of resources.
 
     Args:
         shapes: The number of agents of each size.
-        nominal: The size of a slot while the group has no agents.
+        nominal: The slot size to assume while the group has no agents.
 
     Attributes:
-        mean: By resource, the average amount in a slot.
-        size: By resource, the amount that counts as one slot in a claim and in reports.
+        mean: The average amount of each resource in a slot.
+        size: The amount of each resource that counts as one slot for reclaim and in reports.
     """
 
     def __init__(
@@ -44,8 +44,8 @@ class Slots:
             total = sum(shape.scalars.get(name, 0) * agents for shape, agents in shapes.items())
             self._least[name], self._most[name] = min(amounts), max(amounts)
             self.mean[name] = Fraction(total, self.count) if self.count else amounts[0]
-        # If one resource has the same amount in every slot, that resource gives an exact slot
-        # count. The other resources can then use their largest amount per slot.
+        # Suppose that every slot has 1 CPU, but memory varies. CPUs then count the slots exactly,
+        # so it is safe to assume the largest memory size. Without such a resource, use the mean.
         is_counted = any(0 < self._least[name] == most for name, most in self._most.items())
         self.size = self._most if is_counted else self.mean
 
@@ -75,8 +75,8 @@ class Slots:
         least, most = self._least[column.name], self._most[column.name]
         if least == most:
             return column
-        # Owned and borrowed slots are counted at the smallest slot size. A larger slot takes the
-        # difference from the shared pools, so raise the share limit by that much.
+        # Ownership and lending assume the smallest slot size. If an owned or borrowed slot is
+        # larger, the excess comes from the shared pools. Raise `share_limit` to allow for that.
         outside = [owned + borrow for owned, borrow in zip(slots.owned, slots.borrow, strict=True)]
         pooled = zip(convert(slots.share_limit, most), convert(outside, most - least), strict=True)
         return Column(

@@ -173,7 +173,8 @@ class PlanState:
         resized = {book.group.name for book in self.books.values() if book.is_resized}
         for book in self.books.values() if resized else ():
             if book.is_resized and not any(any(target.total) for target in book.targets):
-                self.refreshed_s = -math.inf  # The first targets are never delayed.
+                # This book has no targets yet, so bypass the rate limit on computing them.
+                self.refreshed_s = -math.inf
             # Percentages in the plan refer to the whole group, so resizing one `Book` also requires
             # rebuilding the group's other books.
             if book.is_resized or (book.group.name in resized and (book.sizes or not book.owner)):

@@ -177,7 +177,8 @@ class Survey:
     def _held_without_offers(self) -> dict[Pair, Quantities]:
         book, view = self.book, self._policy.view
         found: dict[Pair, Quantities] = dict(book.held_by)
-        if not hasattr(view, "offers_to"):  # Views written for earlier releases lack this method.
+        # A `ClusterView` written for an older mesos-py release may lack `offers_to`.
+        if not hasattr(view, "offers_to"):
             return found
         for framework_id in {framework_id for framework_id, _ in found}:
             for offer in view.offers_to(framework_id):
@@ -187,7 +188,7 @@ class Survey:
         return found
 
     def _add_inferred_demand(self) -> None:
-        """Assume that each `HUNGRY` or `COMMITTING` framework wants all the agents it can use."""
+        """Add unlimited demand for the frameworks that declare none but seem to want more."""
         book, state, reach = self.book, self._policy.state, self._policy.reach
         # Cache the eligible agents and the demand, which are the same for most frameworks.
         known: dict[object, tuple[Mask, Quantities]] = {}

@@ -58,11 +58,12 @@ class Calculator:
     def compute(
         self, wants: Sequence[Sequence[int]], grain: int = 1, first: Sequence[int] = ()
     ) -> list[Target]:
-        """Return the targets for each dimension, given the demand by dimension and node index.
+        """Return the consumers' target allocations, one `Target` for each counted resource.
 
         Args:
-            grain: The unit that targets are rounded to, if there is one dimension.
-            first: The size of one task of the unplanned roles. The default is one unit.
+            wants: For each resource, the demand by node index.
+            grain: The unit that targets are rounded to, if only one resource is counted.
+            first: The task size of the roles that the plan does not list. The default is `grain`.
         """
         fitted = self._fit(wants)
         steps = [self._own(*each, grain) for each in zip(self._columns, fitted, strict=True)]

@@ -109,8 +109,10 @@ class Calendar:
     ) -> Resources:
         """Return the part of `free` that an offer or transaction may take, or EMPTY.
 
-        `held` is the amount that `Holds` withholds. It is not deducted from the requester's own
-        ready bookings, because the scheduling pass already allowed for `Holds` when it made them.
+        Args:
+            is_open: Tests whether the requester may use a booking. Other bookings are withheld.
+            held: A further amount to withhold, from `Holds`. It never reduces a ready booking that
+                the requester may use, because the scheduling pass has already allowed for it.
         """
         left, withheld, unplaced = free.scalars, dict[str, int](), dict[str, int]()
         for booking in self.on(agent_id):

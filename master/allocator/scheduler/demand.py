@@ -39,9 +39,10 @@ def waiting_wants(
     agents: Mask,
     allowed: Callable[[Contender], dict[str, int]],
 ) -> list[Want]:
-    """Return the demand of the waiting tasks that can run on `agents`, capped at their capacity.
+    """Return the demand of the waiting tasks that can run on `agents`.
 
-    `allowed` returns the most that a framework could still get of each resource that has a limit.
+    The demand is capped at the agents' capacity. It is also capped by `allowed`, which returns how
+    much more a framework may get under its limits.
     """
     found: dict[tuple[Contender, Mask], dict[str, int]] = {}
     for wait in waits:

@@ -30,10 +30,11 @@ def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:
 
 
 def _is_rounded_up(nodes: Sequence[Node], wait: Wait) -> bool:
-    """Return whether a task fits the last node's fair share or, if that is idle, an ancestor's.
+    """Return whether one more task is within the fair share of the last node in `nodes`.
 
-    This lets a user who holds nothing run one task on the role's share. Otherwise, a role with many
-    users could run nothing, because each user's share would be smaller than one task.
+    A node that holds nothing may use its parent's share instead, so an idle user can run one task
+    on the role's share. Otherwise, a role with many users could run nothing, because each user's
+    share would be smaller than one task.
     """
     for node in reversed(nodes):
         if node.units_within_share(wait.size):

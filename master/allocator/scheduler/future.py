@@ -41,18 +41,19 @@ _MAX_SEARCHES: Final = 8
 _MAX_WIDE: Final = 8
 _WIDE_PART: Final = 1 / 4
 _WIDE_PART_IF_ESTIMATED: Final = 1 / 8
-# An estimated start time is recomputed about this many times while a task's waiting time doubles.
+# How often to recompute an estimated start time. The interval is the time waited so far, divided by
+# this number.
 _REVIEWS: Final = 8
-# A booking normally does not wait for old tasks without a time limit, which may never end. Work
-# within its fair share does wait for them, until this long after `--fair-share-wait` has passed.
+# A booking normally does not count on the exit of old tasks without a time limit. Work within its
+# fair share is an exception, until it has waited for `--fair-share-wait` plus this long.
 _UNBOUNDED_S: Final = 24 * 3600.0
 
 
 class Booker:
-    """The maker of one scheduling pass's future bookings, one per contested set of agents.
+    """The part of a scheduling pass that books future start times for blocked tasks and gangs.
 
     Attributes:
-        wake_s: When an estimated start should be reviewed.
+        wake_s: When an estimated start should be recomputed.
     """
 
     def __init__(self, model: Model, vacancies: Vacancies) -> None:
@@ -60,10 +61,11 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
-        # The number of multi-GPU bookings that leave all other agents open to further bookings.
+        # The number of multi-GPU bookings that block only their own agent. An ordinary booking
+        # blocks later bookings on every agent that its task could use.
         self._wide = 0
-        # For each booked task or gang: the agents that later work may not book, and one of its
-        # bookings.
+        # One pair for each booked task or gang. The mask has the agents that later work may not
+        # book, and the `Booking` is reported to that work as the reason.
         self._by_agents: list[tuple[Mask, Booking]] = []
         # By role, a booking for work that is blocked only by a role limit or a guarantee.
         self._by_role: dict[str, Booking] = {}
@@ -82,9 +84,8 @@ class Booker:
             self._searches += 1
             self._book_on(mask, wait, verdict)
         elif self._wide and verdict.ahead is not None:
-            # This task or gang cannot be booked yet, because it also needs agents that are already
-            # booked. Close its other agents to new bookings, so that multi-GPU tasks cannot starve
-            # it.
+            # Earlier bookings keep this work from being booked now. Block new bookings on its
+            # remaining agents, or a steady supply of multi-GPU tasks could starve it.
             self._by_agents.append((mask, verdict.ahead))
 
     def _claim(self, mask: Mask, booking: Booking) -> Mask:
@@ -128,16 +129,16 @@ class Booker:
         elif search.may_be_overtaken():
             self._by_role[wait.contender.role] = bookings[0]
         else:
-            # The task waits only for its role's limit, and no smaller task can overtake it. A
+            # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A
             # booking would needlessly withhold resources from other roles.
             return
         verdict.keeps_booking = True
         model.book(bookings)
 
 
-# How reliable a running task's end time is, from most to least preferred. Estimates change with
-# every scheduling pass, so a booking prefers the agents that it already has. Moving to other agents
-# would give up the free resources collected so far.
+# The kinds of task end time, in order of preference: known from a time limit, estimated on an agent
+# that the waiting work has already booked, and estimated elsewhere. Preferring booked agents keeps
+# a booking from moving, and losing the resources it has collected, whenever the estimates change.
 _CERTAIN, _GUESS_ON_OWN_AGENT, _GUESS = range(3)
 
 
@@ -154,7 +155,7 @@ class _Search:
 
     Attributes:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
-        found: When the booking starts, as in `_Release.when`, for comparing searches.
+        found: The (reliability, start time) of the result. The search with the lowest value wins.
     """
 
     def __init__(
@@ -266,8 +267,8 @@ def _releases(
 ) -> Iterator[_Release]:
     """Yield the expected task exits that a booking may wait for.
 
-    A task without a time limit is expected to run for as long again as it has run. Such a task is
-    left out if it is older than `horizon_s`, unless `counts_on_all` is set.
+    A task without a time limit is assumed to be halfway through its run. Such a task is left out if
+    it is older than `horizon_s`, unless `counts_on_all` is set.
     """
     now_s = model.now_s
     for site in sites:

@@ -36,7 +36,7 @@ def may_lend(unit: Unit, now_s: float) -> bool:
 
 
 def paused_part(unit: Unit, now_s: float) -> float:
-    """Return the paused fraction of `unit`'s lifetime, assuming one more minute of pause."""
+    """Return the fraction of its lifetime that `unit` will have spent paused in another minute."""
     return (unit.paused_s(now_s) + ALLOWANCE_S) / (now_s - unit.since_s + ALLOWANCE_S)
 
 
@@ -72,10 +72,10 @@ def keep_paused(model: Model) -> list[Unit]:
 
 
 def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> list[Unit]:
-    """Return `others` plus the members of `spent` that must stay paused.
+    """Return the tasks and gangs to keep paused: all of `others`, and part of `spent`.
 
-    `spent` has the paused tasks and gangs that may not lend CPUs to new work. Each can resume if
-    other paused tasks cover the borrowed CPUs and can stay paused for at least as long.
+    The members of `spent` may no longer lend CPUs to new work, so they should resume. A member is
+    dropped if other paused tasks can supply the borrowed CPUs for at least as long.
     """
     kept = [*others, *spent]
     for unit in spent:
@@ -94,11 +94,11 @@ def _without_relieved(model: Model, others: list[Unit], spent: list[Unit]) -> li
 
 
 def _covers_old_debt(model: Model, unit: Unit, debts: dict[str, int]) -> bool:
-    """Return whether `unit`, which has reached its pause limit, must stay paused for borrowers.
+    """Return whether `unit` must stay paused although it has reached its limit on paused time.
 
-    Only tasks that started before the limit was reached count as borrowers, and the CPUs that
-    `unit` covers are deducted from `debts`. A task that started later, or that outlasts this pause,
-    has borrowed from other paused tasks.
+    It must if its CPUs are used by tasks that started before the limit was reached. Those CPUs are
+    then deducted from `debts`, the borrowed CPUs by agent. A task that started later, or that
+    outlasts this pause, is assumed to use the CPUs of other paused tasks.
     """
     since_s, is_needed = unit.first.paused_since_s or 0.0, False
 
@@ -119,8 +119,8 @@ def _keep_for_headroom(model: Model, unit: Unit) -> None:
     """Keep a task or gang paused if resuming would leave too few free CPUs for role guarantees."""
     first, lacking = unit.first, model.rules.quota.deficit().get("cpus", 0)
     if lacking:
-        # The borrowing tasks end soon, so the idle CPUs of other paused tasks may count as free for
-        # the guarantees.
+        # Count the idle CPUs of other paused tasks as free. That is safe here, because the short
+        # tasks that cause the shortage will end soon.
         paused = [task for each in model.paused for task in each.tasks]
         borrowed = sum(model.site(each).borrowed for each in {task.agent_id for task in paused})
         lacking -= max(0, cpus_of(paused) - borrowed)

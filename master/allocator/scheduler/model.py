@@ -260,11 +260,12 @@ class Model:
         """Return the skip code of the rule, such as quota, that denies `amounts`, or ""."""
         if not amounts or not self.rules.has_rules:
             return ""
-        # Too few resources may already be free to cover the unmet guarantees. Tolerate that deficit
-        # for a preemption, which only moves resources between frameworks.
+        # The free resources may already fall short of the unmet guarantees. A preemption only moves
+        # resources between frameworks and does not worsen that deficit, so tolerate the deficit.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
         if wait.paid and not wait.need.gang and len(self._placed.get(wait, ())) >= wait.paid:
-            # Nothing was preempted for this task, so it must not bring back the earlier deficit.
+            # This task is beyond the number that was preempted for (`wait.paid`). It may not rely
+            # on the deficit recorded at that preemption, because the deficit may have shrunk since.
             deficit = least(deficit, self.deficit) if coming else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
@@ -341,7 +342,7 @@ class Model:
         return booking
 
     def _refusal_before_exit(self, wait: Wait, site: Site) -> str:
-        """Return the code of a rule that denies a task until the stopped tasks have exited."""
+        """Return the result of `refusal` as it would be while the stopped tasks still run."""
         if not (self.stopped and self.rules.has_rules):
             return ""
         mark = self.mark()
@@ -401,9 +402,9 @@ class Model:
                 self._add(node.paused, {"cpus": cpus}, 1)
 
     def borrow(self, site: Site, cpus: int) -> None:
-        """Make paused tasks' CPUs available to the next placed task, by moving them to `spare`.
+        """Move idle CPUs of paused tasks from `site.loan` to `site.spare`, for the next task.
 
-        Only these CPUs count as free for quota. The CPUs left in `site.loan` cannot meet a
+        Only the moved CPUs count as free for quota. The CPUs left in `site.loan` cannot meet a
         guarantee, because the paused tasks will resume.
         """
         self._lend(site, cpus)

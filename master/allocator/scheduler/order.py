@@ -86,8 +86,8 @@ class Order:
         item, usage = entry.item, 0.0
         need = item.need if isinstance(item, Wait) else None
         if (need is None or need.preemptible) and len(entry.user.children) > 1:
-            # Move a framework back once it holds an equal part of its user's resources. Any further
-            # tasks would only be preempted for the same user's other frameworks.
+            # If a user has N frameworks, sort those with at least 1/N of the user's usage last.
+            # Their new tasks would only be preempted again for the user's other frameworks.
             usage = self._shares.usage(entry.node)
             if usage * len(entry.user.children) < self._shares.usage(entry.user, with_past=False):
                 usage = 0.0

@@ -65,8 +65,8 @@ class Pass:
         self.pauser = Pauser(model, vacancies, is_enabled=preemption.victim_policy is not None)
         self._room = RoomMaker(model, self._placer, self.pauser, self.preemptor)
         self._booker = Booker(model, vacancies)
-        # The frameworks passed so far in the fair-share order that take offers but have declared no
-        # waiting tasks.
+        # The frameworks that have had their turn in the fair-share order without declaring waiting
+        # tasks. They get no bookings, but may still want an ordinary offer.
         self._earlier: list[Contender] = []
         # By `Wait.kind`, the verdict of the first blocked request. Equivalent requests copy that
         # verdict instead of repeating the search.
@@ -74,7 +74,7 @@ class Pass:
 
     @property
     def wake_s(self) -> float:
-        """The next time at which the result may change without any event."""
+        """The earliest time at which a new pass could decide differently, if nothing changes."""
         return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s, self._review_s)
 
     def run(self) -> None:
@@ -152,8 +152,8 @@ class Pass:
         policy = self._policy
         if not any(node.guarantee for pool in policy.pools for node in pool.shares.nodes.values()):
             return
-        # Compute each total once, up front. A task placed in one `Pool` does not use up the
-        # ownership in another, so recomputing alone could allow too many tasks.
+        # Cap the number of tasks for each `Wait` up front. The count in the loop is not enough,
+        # because it does not fall if a task is placed outside the `Pool` that has the guarantee.
         allowed = {wait: units_within_guarantee(policy, wait) for wait in self._unserved()}
         order = Order(policy, (wait for wait, count in allowed.items() if count))
         while isinstance(wait := order.first(), Wait):
@@ -198,7 +198,10 @@ class Pass:
         return list(islice(filter(self._is_starving, firsts.values()), _MAX_STARVING))
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
-        """Return the pools where a consumer must reclaim what it owns before using other pools."""
+        """Return the agent pools where `wait` has unused ownership, under a reclaim-first plan.
+
+        An empty result means that the search is not restricted to particular pools.
+        """
         policy = self._policy
         if not policy.reclaims_first or len(policy.pools) == 1 or wait.need.gang:
             return []
@@ -223,13 +226,13 @@ class Pass:
         return self._has_used_less(other, holder)
 
     def _has_used_less(self, other: Wait, holder: Wait) -> bool:
-        """Return whether lower past usage lets `other` overtake the booking of `holder`.
+        """Return whether `other` may overtake the booking of `holder` because of lower past usage.
 
-        The task or gang of `other` must be at least as large as the booked one.
+        This applies only if the task or gang of `other` is at least as large as the booked one.
 
-        A booking is made while the resources are still in use, so their current user ranks last at
-        that moment. Without this rule, that user could never get the resources twice in a row, even
-        with the lowest past usage.
+        Suppose that a light user is running on the resources when a heavy user books them. The
+        heavy user ranks first only because it holds nothing at that moment. Without this rule, the
+        two users would alternate regardless of their past usage.
         """
         policy = self._policy
         if not policy.roster.past or self._is_starving(holder):
@@ -331,7 +334,8 @@ class Pass:
         # are exiting, but not after a placement on free resources.
         verdict.is_entitled &= bool(verdict.victims)
         is_chance = self._policy.ranking.by_chance and not is_entitled
-        # `_confirm` may have used this task's free room, and left it the room of the victims.
+        # `_confirm` may have put earlier tasks of `wait` on free resources, leaving the preempted
+        # resources for this task. Make the booking firm, so that no other framework gets them.
         is_firm |= bool(wait.paid) and is_entitled and not wait.is_guess
         self._record(wait, model.bookings[first:], is_firm=is_firm, is_chance=is_chance)
         return placed
@@ -348,7 +352,7 @@ class Pass:
                 self.unbound.add(booking)
 
     def _is_wanted(self, booking: Booking) -> bool:
-        """Return whether a higher-ranked framework in `_earlier` could take these resources."""
+        """Return whether a framework earlier in the fair-share order would take these resources."""
         model = self.model
         if not self._earlier or booking.is_backfill or self._policy.is_assured(booking.owner):
             return False
@@ -361,7 +365,7 @@ class Pass:
         return is_wanted
 
     def _is_allowed_unbound(self, booking: Booking) -> bool:
-        """Return whether a non-binding placement still fits the limits after later bookings."""
+        """Return whether limits and guarantees still allow a placement at the end of the pass."""
         model = self.model
         site, mark = model.site(booking.agent_id), model.mark()
         model.charge(booking.wait, site, scaled(booking.kept, -1))

@@ -175,7 +175,11 @@ class Pauser:
                 yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
 
     def _running_borrowers(self, unit: Unit) -> Iterator[_Borrower]:
-        """Yield the short tasks that may rely on `unit`'s CPUs once other paused tasks resume."""
+        """Yield the running short tasks for which `unit` may have to stay paused.
+
+        If another paused task on the same agent resumes, the short tasks that borrowed its CPUs may
+        now depend on the CPUs of `unit` instead.
+        """
         model = self._model
         agent_ids = {task.agent_id for task in unit.tasks}
         resuming = (each for each in self._before if each not in model.paused)
@@ -204,10 +208,10 @@ class Pauser:
         return self._samples[mask]
 
     def _lacks_only_cpus(self, wait: Wait, site: Site) -> bool:
-        """Return whether a task lacks only CPUs on an agent, and borrowing delays no booking.
+        """Return whether a task could start on an agent if it borrowed CPUs from paused tasks.
 
-        Borrowing can delay a booking, because a paused task resumes on the first CPUs that become
-        free, even if they were booked for other work.
+        The result is false if borrowing would delay a booking. That can happen because a paused
+        task resumes on the first CPUs that become free, even if they were booked for other work.
         """
         model, future = self._model, site.future
         is_late = future is not None and model.ends_s(wait) > future.start_s

@@ -32,8 +32,9 @@ class Placer:
         self._vacancies = vacancies
         # Where the search resumes for each `Wait`: the current agent, and the agents not yet tried.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
-        # By task size, `_full` has the agents on which no more such tasks fit. `_vacant` has the
-        # agents on which one may still fit.
+        # Two caches that speed up the search. `_full` maps a task size to the agents known to have
+        # no room for that size. `_vacant` maps a size and a set of agents to the remaining
+        # candidates.
         self._full: dict[Resources, set[str]] = {}
         self._vacant: dict[tuple[Resources, Mask], list[str]] = {}
         self._windows_ahead: dict[str, set[str]] = {}

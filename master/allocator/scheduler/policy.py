@@ -174,8 +174,8 @@ class Policy:
     def _ceiling(self, role: str) -> Quantities:
         """Return the most that a role could ever hold, given its limits and others' guarantees."""
         most: dict[str, int] = {}
-        # Other roles' guarantees do not restrict dedicated agents or reserved resources. Subtract
-        # those guarantees only if the role can have neither.
+        # Subtract other roles' guarantees from the cluster's total. Skip this if the role might use
+        # dedicated agents or reserved resources, because those guarantees do not apply there.
         has_own = self.reach.reservations or any(is_under(role, each) for each in self._reserved)
         if self._guaranteed and not (has_own or self.reach.has_reserved):
             most = dict(self.view.cluster_total())
@@ -203,7 +203,7 @@ class Policy:
         return "the guarantees of other roles leave too little for it (quota)"
 
     def why_held_back(self, wait: Wait) -> str:
-        """Name the setting that keeps `wait` from preempting although it is within its share."""
+        """Name the setting that forbids preemption for `wait` despite its fair share, or ""."""
         return ""
 
     def agents_for(self, wait: Wait) -> Mask:

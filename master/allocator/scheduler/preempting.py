@@ -23,7 +23,8 @@ from mesos_py.victims import VictimPolicy
 # most _MAX_SAMPLES samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
-# The reasons for refusing a preemption that expire with time. The shorter delay is listed first.
+# The entries of `Claim.obstacles` that only postpone a preemption. "early" is the preemption delay,
+# and "protected" is the longer wait for tasks that are not cheap to preempt.
 _DELAYS: Final = ("early", "protected")
 
 
@@ -63,7 +64,10 @@ class Preemptor:
         self._surveys: dict[tuple[Mask, int], Survey] = {}
 
     def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
-        """Reselect the victims already being preempted for `wait`. Return how many tasks fit."""
+        """Check that the victims of an earlier pass are still needed and allowed for `wait`.
+
+        Returns the number of waiting tasks that fit once the confirmed victims have exited.
+        """
         claim = Claim(self._model, wait, None, is_round=False)
         return self._search(wait, verdict, claim, list(wait.agents), count)
 
@@ -133,11 +137,11 @@ class Preemptor:
     def _drop_false_delays(
         self, wait: Wait, verdict: Verdict, claim: Claim, sites: Sequence[Site], count: int
     ) -> None:
-        """Remove each delay from `claim.obstacles` if the work would stay blocked after the delay.
+        """Remove the delays from `claim.obstacles` that are not the real reason why `wait` waits.
 
-        A `Claim` records a delay as soon as one task cannot be preempted yet. Waiting may not help,
-        because the work may need more victims than their user can be made to lose. To find out, the
-        search is repeated as if the delay were over.
+        A `Claim` records a delay whenever one task cannot be preempted yet. But there may be too
+        few eligible victims even after the delay, and `explain` should then not promise a start. To
+        find out, the search is repeated as if the delay were over.
         """
         model, budget, victim_policy = self._model, self._trial_budget, self.settings.victim_policy
         for number, delay in enumerate(_DELAYS, start=1):

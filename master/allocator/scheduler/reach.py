@@ -28,8 +28,8 @@ _MAX_CACHED: Final = 1000
 _NO_RESERVATIONS: Final = Reservations({})
 # The placeholder role name for agents that are not dedicated to any role.
 _SHARED: Final = ""
-# Rebuilding the index is slow in a large cluster. Above _MAX_EXACT_AGENTS agents, rebuilds are at
-# least _LAG_S times the number of agents apart, so the index may be briefly out of date.
+# Rebuilding the index is slow in a large cluster. Above _MAX_EXACT_AGENTS agents, the minimum
+# interval between rebuilds is _LAG_S per agent, for example 2 s for 10,000 agents.
 _MAX_EXACT_AGENTS: Final = 500
 _LAG_S: Final = 0.0002
 

@@ -16,11 +16,10 @@ from mesos_py.allocation import Outlook
 
 
 def calendar_of(done: Pass) -> Calendar:
-    """Merge the per-task bookings by `Wait` and agent, and mark those that can be offered now."""
+    """Build the `Calendar` from a pass, merging similar bookings of one `Wait` on one agent."""
     bookings = list(_bookings_of(done))
-    # If one task of a gang waits for victims to exit, the whole gang waits. For inferred demand,
-    # all bookings on one agent also wait together, because the real task may be larger than
-    # inferred.
+    # A gang's bookings become ready together, once all of its victims have exited. The same holds
+    # for the bookings of inferred demand on one agent, because one real task may need them all.
     late = {_together(each) for each in bookings if each.state is State.FREEING}
     merged: dict[tuple[Wait, str, State, bool], Booking] = {}
     for each in bookings:
@@ -70,8 +69,8 @@ def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
     free = done.model.policy.view.free(agent_id).unreserved.scalars
     for booking in (each for each in calendar.on(agent_id) if each.state is not State.OPEN):
         own = offered.get(booking.owner.pair)
-        # If the booking borrows paused tasks' CPUs, do not deduct an existing offer that has no
-        # CPUs. The borrowed CPUs go out in a separate offer, which must fit whole tasks by itself.
+        # Deduct the framework's own offers from its booking. The exception is an offer without CPUs
+        # next to borrowed CPUs: those CPUs get a separate offer, which needs its own memory.
         if own and ("cpus" in own or not booking.is_borrowing):
             offered[booking.owner.pair] = subtract(own, booking.kept)
             booking.kept = subtract(booking.kept, own)
@@ -140,9 +139,8 @@ def outlooks_of(done: Pass, calendar: Calendar) -> dict[str, Outlook]:
     unbound = {each.wait for each in done.unbound}
     waits = [wait for wait in waits if wait not in unbound]
     policy, blocked = done.model.policy, dict[str, set[str]]()
-    # Work that exceeds a limit may still fit on reserved resources. If the cluster has
-    # reservations, do not report `impossible` work as blocked, and let its transaction be checked
-    # instead.
+    # `policy.impossible` can include work that exceeds a limit but fits on reserved resources.
+    # Report that work as blocked only if the cluster has no reservations.
     for wait in waits + ([] if policy.reach.has_reserved else policy.impossible):
         if wait.contender.watching:
             blocked.setdefault(wait.contender.framework_id, set()).update(

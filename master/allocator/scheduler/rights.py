@@ -1,6 +1,7 @@
 """Decide which running tasks (victims) may be preempted or paused for waiting work (the claimant).
 
-No victim can take its resources straight back, so kills stop while demand stays the same:
+The rules prevent preemption loops. In each case, the victim has no right to preempt the claimant in
+return:
 
 - For a guarantee, the victim is above its own guarantee, and the claimant stays within its own.
 - For a share, the victim is above its share, and the claimant stays within its own. If the victim
@@ -39,7 +40,7 @@ def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bo
     """Return whether the short tasks of `wait` may pause the running task or gang `unit`.
 
     `is_within` is true if `wait` is within its fair share or guarantee. A pause loses no work and
-    ends soon, so it may take the paused user below that user's fair share.
+    ends soon, so it is allowed even if the paused task's user falls below its fair share.
     """
     task = unit.first
     mine = pool.shares.path(*wait.contender.pair)
@@ -105,7 +106,7 @@ class Claim:
         """Set up the preemption rights of `wait`.
 
         Args:
-            standing: None when confirming victims that an earlier scheduling pass chose.
+            standing: What `wait` is entitled to, or None to confirm an earlier pass's victims.
             is_round: Whether new victims may be chosen. If false, only existing notices are kept.
             waived: The delays, "early" or "protected", to ignore in a trial for `explain`.
         """
@@ -127,10 +128,11 @@ class Claim:
         self.obstacles: set[str] = set()
 
     def may_take(self, causes: Iterable[Cause | None]) -> bool:
-        """Return whether one more task may use the resources of victims preempted for `causes`.
+        """Return whether one more waiting task may use the resources that its victims free.
 
         Victims can free more than the waiting user's fair share. The excess goes to the next
-        request in the queue.
+        request in the queue. `causes` has the reasons for the preemptions, some of which allow the
+        user to exceed its share.
         """
         policy, wait = self._policy, self._wait
         if self._is_confirming or any(each in _BEYOND_SHARE for each in causes):
@@ -171,8 +173,8 @@ class Claim:
             is_due = self._is_due(unit, pool, self._entitled_s, is_guaranteed=True)
             return Right(Cause.GUARANTEE, not is_above) if is_due else None
         if task.precedence > 0:
-            # Spare a task with a positive precedence, because its framework could preempt the new
-            # task straight back.
+            # A transaction may preempt tasks of lower precedence (a cluster-wide priority). This
+            # task's framework could thus preempt the replacement at once, so spare the task.
             self.obstacles.add("guaranteed")
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
@@ -194,8 +196,9 @@ class Claim:
             return None
         self._rounds_up |= rounds_up
         is_next = self._is_next_of_owner(unit, lacking)
-        # A user normally loses lower-ranked tasks first, but preempting those may not help the
-        # waiting work. After `--fair-share-wait`, allow this batch task as a victim anyway.
+        # If `is_next` is false, the victim's user has lower-ranked tasks that should go first.
+        # Those tasks may be of no use to the waiting work, so they shield a batch task only until
+        # `--fair-share-wait` has passed.
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
@@ -248,8 +251,8 @@ class Claim:
             evens_out = is_cheap and not is_fair and self._evens_out(unit, pool)
             right = Right(Cause.SHARE, evens_out) if is_cheap and (is_fair or evens_out) else None
             self._has_own_rival |= right is not None
-        # Give a last-resort victim the same delay as other users' tasks. With a shorter delay, it
-        # would become eligible first and be preempted instead of those tasks.
+        # For a last-resort victim, start the preemption delay at the same time as for other users'
+        # tasks. Otherwise the last resort would become eligible first, and would be chosen.
         since_s = self._entitled_s if right and right.is_last_resort else wait.since_s
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
@@ -275,10 +278,13 @@ class Claim:
     def _is_above(
         self, unit: Unit, rivals: slice, lacking: Collection[str], *, is_exact: bool = False
     ) -> bool:
-        """Return whether the victim's user keeps its share of a `lacking` resource without `unit`.
+        """Return whether the user of `unit` would still have its fair share after losing `unit`.
 
-        `rivals` selects the share-tree levels at which the victim competes with the waiting work.
-        Unless `is_exact` is set, the victim may fall below its share by less than `_rounding`.
+        It is enough that the user keeps its share of one of the `lacking` resources.
+
+        Args:
+            rivals: The levels of the share tree at which the victim competes with the waiting work.
+            is_exact: Whether to forbid even the small shortfall that `_rounding` allows.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
@@ -304,15 +310,17 @@ class Claim:
         return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
 
     def _rounding(self, unit: Unit, name: str, left: int) -> int:
-        """Return how far preemption may take a user below its fair share, as an exclusive bound.
+        """Return how far below its fair share a user may fall by losing `unit` (exclusive).
 
-        Normally the bound is the smaller of the victim and the waiting task, and applies only if
-        the user keeps something (`left`). Otherwise, a backlog of small tasks would kill a large
-        task every time it started.
+        Tasks are indivisible, so some shortfall must be allowed. `left` is the amount of the
+        resource that the user would keep.
 
-        If the waiting work arrived after the victim started, the bound can be the victim's whole
-        size. For that, the victim must be preemptible, or no larger than the waiting task or
-        `left`.
+        The bound is normally the size of the victim or of the waiting task, whichever is smaller.
+        No shortfall is allowed if the user would keep nothing. With a looser bound, a backlog of
+        small tasks would kill a large task every time it started.
+
+        Work that began to wait after the victim started may use the victim's whole size as the
+        bound. The victim must then be preemptible, or no larger than the waiting task or `left`.
         """
         size, wanted = unit.first.resources.scalars[name], self._wait.size.get(name, 0)
         is_later = self._wait.since_s >= unit.since_s
@@ -345,10 +353,11 @@ class Claim:
         return self._model.now_s >= time_s
 
     def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
-        """Return whether `unit`'s user has too little lower-ranked work to give up instead.
+        """Return whether `unit` is next in line for preemption among its user's tasks.
 
-        Otherwise preempting `unit` would cause a second kill: the user would preempt its own
-        lower-ranked work, however old, to restart `unit`.
+        The result is false if the user has enough lower-ranked work to lose instead. Preempting
+        `unit` would then cause a second kill, because the user would preempt that lower-ranked work
+        to restart `unit`.
         """
         task, model = unit.first, self._model
         if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):

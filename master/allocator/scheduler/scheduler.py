@@ -140,7 +140,10 @@ class Scheduler:
         return [*before.differences(self.calendar), *offerable]
 
     def next_calendar(self, view: ClusterView, rules: Headroom, now_s: float) -> Calendar:
-        """Predict the next allocation cycle's bookings. See `update` for the state of `rules`."""
+        """Predict the next allocation cycle's bookings.
+
+        Nothing may have been charged to `rules` since `Headroom.begin`.
+        """
         if not self.is_stale:
             return self.calendar
         self.refresh(view, now_s)
@@ -288,7 +291,8 @@ class Scheduler:
         wake_s = max(done.wake_s, self._round_s)
         has_started = any(each.state in _PLACED for each in self.calendar)
         if has_started or self.notices or done.preemptor.budget.is_exceeded or wake_s <= now_s:
-            # Poll, because no event reports that a framework has used a whole offer.
+            # Run another pass soon. The allocator must poll, because it gets no event when a
+            # framework launches tasks on the whole of an offer.
             wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
         self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)
 

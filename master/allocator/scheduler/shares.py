@@ -47,13 +47,14 @@ class Node:
     Attributes:
         held: The resources in use, including tasks that this scheduling pass has just placed.
             Offers are excluded.
-        placed: The newly placed part of `held` that must not cause a running task to be preempted.
-            A user node counts all new tasks. Other nodes count only new tasks without earlier
-            victims.
+        placed: The part of `held` that is newly placed. It is ignored when deciding whether the
+            node may lose running tasks. Except in user nodes, `placed` omits the tasks for which an
+            earlier pass preempted.
         want: The demand, including `held`.
         paused: The CPUs in `held` that belong to paused tasks.
         reserved: The total of a role's active and imminent advance reservations.
-        protected: The larger of the shares with and without past usage, if past usage applies.
+        protected: The amount that is safe from fair-share preemption, or None to use `share`. With
+            past usage, this is the larger of the shares computed with and without it.
     """
 
     key: Key
@@ -249,9 +250,9 @@ class ShareTree:
                 each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
                 each.share = dict.fromkeys(plain, 0) | least(plain, share)
             for user in (each for each in _below(node) if each.key.kind == "user"):
-                # Past usage is recorded per user, so ignore it among one user's frameworks. They
-                # divide the user's share, or the user's usage that is safe from preemption if that
-                # is larger.
+                # A user's frameworks all have the same past usage, so divide among them without it.
+                # The amount to divide is the user's share. If the user holds more, and the excess
+                # is protected from preemption, divide that too.
                 kept = {n: min(m, user.protected_share(n)) for n, m in user.held.items()}
                 own = {name: max(m, kept.get(name, 0)) for name, m in user.share.items()}
                 for each, share in _shares(user, own, keep_idle=keep_idle, with_past=False):
@@ -282,8 +283,8 @@ def _shares(
                 for number, each in enumerate(node.children)
                 if (floor := each.floor(name))
             }
-            # Divide current resources and past usage together. Each child's past usage also raises
-            # that child's minimum, because past usage cannot be given to a sibling.
+            # Treat past usage as resources that each child has already received. Add it to the
+            # total, the demand and the minimum before dividing, and subtract it afterwards.
             children = enumerate(node.children) if with_past else ()
             past = {number: each.past.get(name, 0) for number, each in children if each.past}
             for number, milli in past.items():

@@ -249,7 +249,7 @@ class Units:
         return self._by_service[key] or [task]
 
     def members_on(self, agent_id: str, wait: Wait) -> int:
-        """Count an agent's tasks that match `wait` in size and, if labelled, in `Need` name."""
+        """Count the running tasks on an agent that appear to belong to the `Need` of `wait`."""
         return sum(
             (task.framework_id, task.role) == wait.contender.pair
             and task.unit.need in ("", wait.need.name)

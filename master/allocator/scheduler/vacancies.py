@@ -25,8 +25,8 @@ class Vacancies:
     def __init__(self, agents: Mapping[str, AgentRow]) -> None:
         self._agents = agents
         self._changes: list[str] = []
-        # By task size and eligible agents: the candidate agents, and the number of entries of
-        # `_changes` that this index has applied.
+        # Maps (task size, eligible agents) to (candidate agents, position in `_changes`). The
+        # changes after that position have not been applied to the candidates yet.
         self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
         self._rotation = 0
         # Each agent's unallocated resources, cached until the next call of `changed`.

@@ -25,7 +25,7 @@ from mesos_py.victims import Victim, VictimPolicy
 # adds _SEARCHES_PER_TASK to that budget.
 _MAX_SEARCHES: Final = 2000
 _SEARCHES_PER_TASK: Final = 4
-# The maximum number of large victims for which a search is retried with that victim chosen first.
+# A search is retried with a large victim chosen first. At most this many unused victims are tried.
 _MAX_LARGE_STARTS: Final = 3
 # If only a limit or guarantee blocks a task, victims on other agents can help too. At most this
 # many other agents are searched.
@@ -89,7 +89,7 @@ _Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
 
 @dataclass(slots=True)
 class Budget:
-    """The victim searches that a scheduling pass has left, and how much it has preempted."""
+    """The remaining victim searches of one scheduling pass, and the amount preempted so far."""
 
     searches: int = _MAX_SEARCHES
     spent: Spent = field(default_factory=Spent)
@@ -111,13 +111,15 @@ class Search:
         # The permitted victims that are large enough to make room for several tasks.
         self._large: dict[Unit, Choice] = {}
         self._spared: set[Unit] = set()
-        # Cache which victims are permitted, because a gang would otherwise be checked once on each
-        # of its agents. The cache is valid only while the `Model` is at savepoint `_mark`.
+        # `_refused` caches the victims that may not be preempted, so that a gang is not checked
+        # again on each of its agents. `_refused` and `_permitted` describe the `Model` at savepoint
+        # `_mark`, before any victim was chosen.
         self._mark = model.mark()
         self._refused: set[Hashable] = set()
         self._permitted: set[Unit] = set()
-        # `_seen` collects the preemption `Cause` of every permitted victim. `_causes` has the
-        # causes that each attempt may assume before it has chosen any victim.
+        # `_seen` has the reason (`Cause`) for every eligible victim found so far. On a retry,
+        # `_causes` is a copy, which lets the waiting tasks use resources that are being freed
+        # anyway.
         self._seen: set[Cause | None] = set()
         self._causes: list[Cause | None] = []
         # Whether an attempt skipped resources that require no preemption, because other waiting
@@ -139,14 +141,15 @@ class Search:
         self._sites = sites
         best = self._attempt(sites, count, [])
         if self._has_left_room and self._claim.may_take(self._seen):
-            # The first attempt left the resources of exiting tasks to other work. The waiting tasks
-            # have the right to preempt, so retry and let them use those resources instead.
+            # The first attempt skipped resources that exiting tasks are freeing anyway. The waiting
+            # tasks turn out to have the right to preempt, so retry and let them take those
+            # resources.
             model.undo(mark)
             self._causes = list(self._seen)
             best = self._attempt(sites, count, [])
         if not best.placed and self._large and self._wait.together > 1:
-            # After losing one large task, a user may be down to its fair share and protected,
-            # although the gang does not fit yet. Retry without large victims.
+            # The gang did not fit. One large victim may have taken its user down to the fair share,
+            # which protects the user's other tasks. Retry with small victims only.
             model.undo(mark)
             self._spared = set(self._large)
             best = self._attempt(sites, count, [])
@@ -295,9 +298,9 @@ class Search:
         return self._cheapest_of(site, options, denied)
 
     def _lacking(self, site: Site) -> Quantities:
-        """Return the resources that a task lacks on an agent, or that a limit or quota denies.
+        """Return the resources that a task is short of on an agent, including any denied by quota.
 
-        If there are none, the task's whole size is returned.
+        If no particular resource is short, the task's whole size is returned.
         """
         model, wait = self._model, self._wait
         most = model.rules.maxima(wait.contender, site.agent) if model.rules.has_rules else {}
@@ -343,7 +346,7 @@ class Search:
         """Return the agents whose tasks count against the same limits and guarantees as `site`.
 
         Preempting those tasks frees quota, which helps equally wherever the new task runs. To avoid
-        repeated work, only the first `site` that asks gets the other agents.
+        repeated work, the other agents are returned for only one `site` per search.
         """
         if not self._model.rules.has_rules or self._roomy not in (None, site):
             return [site]
@@ -437,10 +440,10 @@ class Search:
         return 3 if ready_without(instances, stopped) else 4
 
     def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
-        """Return whether `unit` runs in another role's advance reservation outside of `site`.
+        """Return whether `unit` uses an advance reservation that the waiting role does not share.
 
-        `site` itself is not checked, because the waiting task could not use reserved resources that
-        are freed there anyway.
+        The agent `site` is not checked, because the waiting task could not use reserved resources
+        that are freed there anyway.
         """
         model, role = self._model, self._wait.contender.role
         agents = (model.site(task.agent_id).agent for task in unit.tasks)

@@ -62,7 +62,7 @@ def open_to(agent: AgentRow, role: str, now_s: float, notice_s: float) -> list[W
 def unused(
     agent: AgentRow, windows: Iterable[Window], loads: Sequence[Load], time_s: float
 ) -> dict[str, int]:
-    """Return the resources of `windows` that the reserving roles leave idle at `time_s`."""
+    """Return the resources set aside by `windows` that their roles will not use at `time_s`."""
     by_role: dict[str, dict[str, int]] = {}
     for window in windows:
         add(by_role.setdefault(window.role, {}), amounts_of(window, agent))

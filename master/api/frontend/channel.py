@@ -27,34 +27,34 @@ HEARTBEAT_S: Final = 1.0
 MAX_SOCKETS: Final = 250
 
 # The kinds of record that the scheduling process sends to a front end. Each trailing comment lists
-# the record's arguments.
+# the record's arguments. A link is a long-lived scheduler or agent stream.
 START: Final = 0  # log level, log format
-CERTIFICATES: Final = 1  # authorities, certificate, key, verification mode
-ACCEPT: Final = 2  # none; a message with sockets is waiting on the second socket pair
-HEARTBEAT: Final = 3  # none
+CERTIFICATES: Final = 1  # CA certificates, certificate, key, client verification mode
+ACCEPT: Final = 2  # no arguments; a message with sockets is waiting on the second socket pair
+HEARTBEAT: Final = 3  # no arguments
 STOP: Final = 4  # grace period
-REFUSE: Final = 5  # stream, trailer, `Stream.answered`
-BEGIN_CALL: Final = 6  # stream, maximum request size
-RESPONSE: Final = 7  # stream, message
-FINISH_CALL: Final = 8  # stream, trailer or None to reset the stream, `Stream.answered`
-BEGIN_TERM: Final = 9  # term, maximum items and bytes of a link's queue
-BEGIN_LINK: Final = 10  # stream, link, whether the peer is an agent
-OUTPUT: Final = 11  # links, events, tail of the agents' batches, batch interval
-NEXT_INPUT: Final = 12  # none
-FINISH_LINK: Final = 13  # link, trailer
-END_TERM: Final = 14  # trailer, whether to send the queued events first
+REFUSE: Final = 5  # stream number, gRPC trailer, `Stream.answered`
+BEGIN_CALL: Final = 6  # stream number, maximum request size
+RESPONSE: Final = 7  # stream number, message
+FINISH_CALL: Final = 8  # stream number, gRPC trailer (None resets the stream), `Stream.answered`
+BEGIN_TERM: Final = 9  # leader term, maximum items and bytes of a link's queue
+BEGIN_LINK: Final = 10  # stream number, link number, whether the peer is an agent
+OUTPUT: Final = 11  # link numbers, events, suffix for agents' batches, batch interval
+NEXT_INPUT: Final = 12  # no arguments
+FINISH_LINK: Final = 13  # link number, gRPC trailer
+END_TERM: Final = 14  # gRPC trailer, whether to send the queued events first
 
 # The kinds of record that a front end sends to the scheduling process, with their arguments.
 STATUS: Final = 20  # total of closed sockets, whether the front end is overloaded
 HANDSHAKE_FAILED: Final = 21  # peer, reason
-HANDSHAKES_WAITING: Final = 22  # none
-CONNECTED: Final = 23  # connection, peer, certificate
-DISCONNECTED: Final = 24  # connection
-OPENED: Final = 25  # stream, connection, path, authorization
-REQUEST: Final = 26  # stream, message or None at the end of the requests
-WRITTEN: Final = 27  # stream, bytes
-CALL_CLOSED: Final = 28  # stream
-INPUT: Final = 29  # term, followed by the arguments of `remote_links.Input`
+HANDSHAKES_WAITING: Final = 22  # no arguments
+CONNECTED: Final = 23  # connection number, peer, certificate
+DISCONNECTED: Final = 24  # connection number
+OPENED: Final = 25  # stream number, connection number, path, Authorization header
+REQUEST: Final = 26  # stream number, message or None at the end of the requests
+WRITTEN: Final = 27  # stream number, count of bytes written
+CALL_CLOSED: Final = 28  # stream number
+INPUT: Final = 29  # leader term, followed by the arguments of `remote_links.Input`
 
 _LENGTH_BYTES: Final = 8
 _READ_BYTES: Final = 256 * 1024

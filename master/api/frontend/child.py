@@ -180,7 +180,8 @@ class ChildServer:
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Exit the process after an unhandled exception.
 
-        Continuing could drop a message. Peers recover from a lost connection, but not from that.
+        Continuing could silently drop a message, which peers cannot recover from. Exiting only
+        makes them reconnect.
         """
         loop.default_exception_handler(context)
         self._exit(1)

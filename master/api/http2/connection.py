@@ -119,8 +119,8 @@ class Connection(asyncio.Protocol):
         self._waiting: dict[int, Stream] = {}
         self._unparsed = b""
         self._preface_received = self._closed = self._deferred = False
-        # The bytes of input that wait for the scheduling process. Above MAX_PENDING_BYTES, the
-        # connection is blocked: it parses no more input until `add_pending` lowers the count.
+        # In a front-end process, the bytes received that the master has not taken yet. Above
+        # MAX_PENDING_BYTES, the connection stops parsing until `add_pending` lowers the count.
         self._pending_bytes = 0
         self._blocked = False
         # The type that the next frame must have, if any.
@@ -176,7 +176,7 @@ class Connection(asyncio.Protocol):
         self._listener.ended()
 
     def add_pending(self, size: int) -> None:
-        """Add `size`, which may be negative, to the input that awaits the scheduling process."""
+        """Adjust the count of input bytes that wait for the master, and resume parsing if low."""
         self._pending_bytes += size
         if self._blocked and self._pending_bytes <= limits.MAX_PENDING_BYTES:
             self._blocked = False

@@ -23,9 +23,8 @@ MAX_UNREAD: Final = 100_000
 # Limits for unauthenticated calls: the number open per connection, and the request size.
 MAX_PUBLIC_CALLS: Final = 100
 MAX_PUBLIC_MESSAGE_BYTES: Final = FRAME_BYTES
-# A front end stops reading from a connection while MAX_PENDING_BYTES of input wait for the
-# scheduling process. A stream that is being authenticated counts as POSTPONED_STREAM_BYTES plus its
-# data.
+# A front-end process stops reading a connection once this much of its input waits for the master.
+# Each stream that awaits authentication counts as POSTPONED_STREAM_BYTES plus its data.
 MAX_PENDING_BYTES: Final = 1024 * 1024
 POSTPONED_STREAM_BYTES: Final = 4096
 

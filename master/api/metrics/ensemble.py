@@ -79,8 +79,8 @@ class EnsembleMonitor:
             stack.callback(task.cancel)
 
     async def _poll_members(self, url: ZooKeeperUrl) -> float:
-        # Check the expiry only of a separate ZooKeeper certificate (?identity=). Otherwise the
-        # master uses its own certificate, which `Guard` already monitors.
+        # If the ZooKeeper URL names a client certificate (?identity=), monitor its expiry here.
+        # Otherwise the master uses its own certificate, which `Guard` already monitors.
         if url.identity_dir and url.identity and (tls := url.identity.tls()):
             self._client_expires_s = tls.expires_s
             self._warn_of_expiry(url.identity_dir, tls.expires_s, time.time())

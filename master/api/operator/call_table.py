@@ -65,7 +65,7 @@ class CallSpec:
         asynchronous: Whether agents apply the call later, so that HTTP answers 202.
         errors_as_400: Whether HTTP reports NotFound and Conflict as 400, as Mesos does.
         in_console: Whether the web console may make the call.
-        while_suspect: Whether the call may change the cluster although the registry is suspect.
+        while_suspect: Whether the call may change the cluster while the registry seems outdated.
     """
 
     handler: Handler | None

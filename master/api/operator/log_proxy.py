@@ -124,7 +124,7 @@ class LogRelay:
 
 @contextlib.contextmanager
 def _calling(c: Cluster, agent_id: str) -> Iterator[Agent]:
-    """Look up the agent for a relayed call. Temporary errors raise Unavailable for a retry."""
+    """Yield the agent to relay a call to. Raises Unavailable if the client should retry."""
     agent = c.agents.get(check_id("agent_id", agent_id))
     if agent is None:
         # Without a registry, a new master does not know which agents to expect.

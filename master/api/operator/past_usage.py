@@ -15,7 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def by_role(c: Cluster, roles: Iterable[str], view: Visibility) -> dict[str, pb.PastUsage]:
-    """Describe the past usage of visible roles. The result is empty without a half-life."""
+    """Return the past usage of each of `roles`, or {} if `--usage-half-life` is not set."""
     if c.past_usage is None:
         return {}
     found = {role: pb.PastUsage(half_life_seconds=c.past_usage.half_life_s) for role in roles}

@@ -1,4 +1,4 @@
-"""Permission rules and audit records, from which the table of operator calls is built."""
+"""The permission checks and audit log formatters that `call_table` assigns to operator calls."""
 
 from __future__ import annotations
 

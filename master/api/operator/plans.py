@@ -39,7 +39,7 @@ log = logs.get("master.operator")
 
 MAX_MESSAGE_CHARS: Final = 1000
 MAX_LISTED_HOSTS: Final = 100
-# By the path of a leaf consumer, the (framework ID, role) pairs whose usage counts towards it.
+# Maps each leaf consumer's path to the (framework ID, role) pairs that belong to the consumer.
 _Members: TypeAlias = dict[str, list[tuple[str, str]]]
 
 

@@ -23,7 +23,7 @@ log = logs.get("master.security")
 
 
 class SecurityPolicyCalls:
-    """The handlers that read and change the security policy. No policy applies before `start`."""
+    """The operator calls that read and change the security policy. Call `start` to enable them."""
 
     def __init__(self, shell: Shell, changes: DurableChanges) -> None:
         self._shell = shell
@@ -139,8 +139,8 @@ class SecurityPolicyCalls:
 
     def _store(self, revision: sec.Revision, done: Callable[[], None]) -> None:
         def enforce() -> None:
-            # Reload the policy files before installing the revision. If the files already have the
-            # new content, a later reload would mistake that content for a new edit.
+            # Reload the policy files first. They may already hold the new policy, and a reload
+            # after `install` would mistake that content for a further edit.
             self._keeper.guard.reload()
             self._keeper.install(revision)
             self._idle.set()

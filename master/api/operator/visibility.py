@@ -19,8 +19,8 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
-# The permissions that affect a response's content. Callers may share a cached response only if they
-# are equal in all of these.
+# The permissions that affect a response's content. A caller that has all of them without
+# restriction sees everything.
 _ACTIONS: Final = (
     Action.VIEW_FRAMEWORKS,
     Action.VIEW_TASKS,
@@ -101,7 +101,7 @@ class Visibility:
             self._filter(agent.offered_resources)
 
     def _held_by_others(self, resources: Iterable[pb.Resource]) -> Iterable[pb.Resource]:
-        """Sum the unreserved resources held by roles that the caller may not view, anonymously."""
+        """Sum the unreserved resources of the roles hidden from the caller, without role names."""
         found = [
             each
             for each in resources

@@ -18,8 +18,8 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.links")
 
-# The high bits of a link (stream) number identify the front end's `Outlet`, so routing an event
-# needs no per-link lookup. These bits are 0 for streams that this process serves.
+# Each stream has a link number, whose high bits select the front-end process that serves it.
+# Routing an event thus needs no per-stream lookup. The bits are 0 for streams in this process.
 _OUTLET_SHIFT: Final = 40
 _FIRST_REMOTE: Final = 1 << _OUTLET_SHIFT
 

@@ -35,7 +35,10 @@ _TASK_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
 
 
 async def jobs(query: Query) -> Json:
-    """List jobs and orphans. `state` selects a job type, or the jobs that need attention."""
+    """List the jobs, and the orphans: tasks that the job scheduler has no record of.
+
+    The `state` parameter selects one job type, or the jobs that need attention.
+    """
     wanted = query.choice("state", ("service", "system", "batch", "attention"))
     reply = await _read(query, "/jobs")
     found = [

@@ -53,7 +53,7 @@ async def page(query: Query, states: Iterable[pb.TaskState.ValueType]) -> Json:
 
 
 async def find(query: Query, unknown: NotFound) -> history_pb2.Record:
-    """Return the query's task, or raise `unknown`."""
+    """Look up the requested task in the task history. Raise `unknown` if it is not there."""
     wanted = history_pb2.TaskQuery(
         task_id=query.required("id"),
         framework_id=query.required("framework"),

@@ -2,8 +2,9 @@
 
 An agent's *origin* identifies its work directory during one boot. The directory is locked, so a
 registration from the same origin must be a restart. A different origin may mean a reboot, a move or
-a clone. Such a registration waits until the previous holder of the ID is known to be gone. An agent
-that recognizes its machine after a reboot does not set `moved`.
+a clone. Such a registration waits until the previous holder of the ID is known to be gone.
+
+An agent that finds itself on the same machine after a reboot leaves `Register.moved` unset.
 """
 
 from __future__ import annotations

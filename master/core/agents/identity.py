@@ -70,18 +70,18 @@ def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
 
 
 def continues(record: reg.Cluster, seen: reg.Position) -> bool:
-    """Return whether the registry has all changes up to the position `seen`.
+    """Return whether the registry has all changes up to `seen`, a cluster ID and change number.
 
     The result is also true if an operator restored or accepted the registry after `seen`.
     """
-    # Ignore a position from before the last restore or accept. Even its cluster ID may differ,
-    # because it may come from the registry that was replaced.
+    # If `seen` predates the operator's decision, do not even compare the cluster IDs. `seen` may
+    # come from the registry that a restore replaced.
     is_excused = seen.mark < record.rewind_mark
     return is_excused or (seen.cluster_id == record.id and _contains(record, seen.mark))
 
 
 def _contains(record: reg.Cluster, mark: int) -> bool:
-    """Return whether change number `mark` is in a recorded leader term, or predates them all."""
+    """Return whether the registry has change number `mark`, or the change is too old to tell."""
     terms = record.terms
     return not terms or mark < terms[0].first or any(t.first <= mark <= t.last for t in terms)
 
@@ -116,8 +116,8 @@ def _store(c: Cluster, now: Now, witnesses: int | None = None) -> None:
     was_suspect = state.is_suspect
 
     def on_durable(_: Now) -> None:
-        # If the registry may be outdated, do not overwrite the positions that this master and the
-        # agents remember. Those positions are the evidence of lost changes.
+        # If the registry may be outdated, do not overwrite the change counters that this master and
+        # the agents remember. Those counters are the evidence that changes were lost.
         if not (was_suspect or state.is_suspect):
             state.position = position
             event = agent_pb2.Event(type=agent_pb2.Event.REGISTRY_POSITION, position=position)
@@ -152,11 +152,14 @@ def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
 
 
 def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
-    """Record an agent with a different cluster ID. Return whether the registry is likely wrong."""
+    """Record an agent whose cluster ID differs from the registry's.
+
+    Returns true if the mismatch suggests a wrong registry, rather than a stray agent.
+    """
     state = c.identity
     if AGENT + agent_id in c.registry:
-        # If the registry lists this agent but had no cluster ID, it is an old copy from before
-        # mesos-py added cluster IDs.
+        # The registry knows this agent. If this leader had to create the cluster ID (`is_new`), the
+        # registry must be an old copy, from before the cluster got its ID.
         return state.is_new and not state.is_chosen
     since_s = now.monotonic_s - c.options.agent_timeout_s
     state.strays = {key: at_s for key, at_s in state.strays.items() if at_s > since_s}
@@ -217,8 +220,8 @@ def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
         own = "it was empty" if state.is_new else f"it belongs to cluster {record.id}"
         record.suspicion = f"{own}, but {witness} belongs to cluster {theirs}"
         _add_former_id(record, theirs)
-    # Remember the reported cluster ID and change counter instead of this registry's. This master
-    # then recognizes the correct registry if it is brought back.
+    # Remember the cluster ID and change counter in `seen`, not those of the doubtful registry.
+    # Otherwise this master would distrust the correct registry if the operator brings it back.
     state.position = reg.Position(cluster_id=theirs, mark=seen.mark)
 
 
@@ -269,9 +272,10 @@ def _await_agents(c: Cluster, now: Now) -> None:
 
 
 def review_reports(c: Cluster, _: str, now: Now) -> None:
-    """Stop waiting for agents after a restore or accept, once all have had time to register.
+    """End the wait for agents that follows restoring or accepting a registry, if it is time.
 
-    The wait is timed, because an outdated registry does not list the agents that joined later.
+    The master relies on a timeout and cannot simply count the agents, because an outdated registry
+    does not list the agents that joined later.
     """
     first_s, timeout_s = c.identity.first_report_s, c.options.agent_timeout_s
     if (

@@ -52,9 +52,9 @@ def remove_foreign(
 
 
 def _find_foreign(c: Cluster, agent: Agent, report: Report) -> set[Key]:
-    """Return the (framework ID, executor ID) of each container that a previous owner launched.
+    """Return the containers launched by a principal that no longer owns their framework ID.
 
-    An empty executor ID stands for the whole framework.
+    Each is a (framework ID, executor ID) pair. An empty executor ID stands for the whole framework.
     """
     assert agent.link is not None
     authorizer = c.caller(agent.link).policy.authorizer

@@ -2,7 +2,7 @@
 
 The registry lists the agents; they report their tasks and frameworks when they re-register. Until
 then an agent is "expected", and gets the full re-registration timeout from the start of the term.
-No peer times out while others are still arriving, because it may be waiting behind them.
+Timeouts are extended while peers keep reconnecting, because a missing peer may be in the backlog.
 Offers are paused until most agents are back, because shares are wrong before that.
 """
 
@@ -50,9 +50,8 @@ from mesos_py.v1.plan_pb2 import Revision
 # If roles have limits, offers resume after a failover once no agent has re-registered for this
 # long.
 _QUIET_S: Final = 1.0
-# While agents and schedulers are still reconnecting, a missing peer times out no earlier than this
-# fraction of its timeout after the latest arrival. By default that is 30 s, which covers two
-# connection attempts with backoff.
+# Whenever a peer reconnects, the peers that are still missing get at least this fraction of their
+# timeout to follow. By default that is 30 s, which covers two connection attempts with backoff.
 GRACE_SHARE: Final = 0.4
 # Key -> a function that decodes the record, and raises if it is damaged.
 _SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {

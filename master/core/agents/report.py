@@ -33,7 +33,8 @@ class Report:
     operations: list[pb.Operation] = field(default_factory=list)
     # Operation UUID -> reason that the agent did not apply it.
     not_done: dict[bytes, str] = field(default_factory=dict)
-    # By executor, the user and principal at its launch, if they differ from those in `frameworks`.
+    # The user and principal that each executor was launched under. An executor is listed only if
+    # they differ from its framework's entry in `frameworks`.
     owners: dict[Key, Owner] = field(default_factory=dict)
     # Each executor's launch time and role. Agents on older mesos-py releases do not report these.
     launches: dict[Key, tuple[float, str]] = field(default_factory=dict)
@@ -47,7 +48,7 @@ class Report:
         return None if info is None else Owner(info.user, info.principal)
 
     def earlier_user(self, container: Key, present: str) -> str:
-        """Return the framework's user at the container's launch, or "" if that is `present`."""
+        """Return the framework's user when the container launched, or "" if equal to `present`."""
         owner = self.owner_of(container)
         return "" if owner is None or owner.user == present else effective_user(owner.user)
 

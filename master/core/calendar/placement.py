@@ -67,8 +67,8 @@ def place(c: Cluster, room: Room, count: int, kept: Mapping[str, int]) -> Counte
     """Choose agents for up to `count` more bundles, and return the new counts by agent ID.
 
     `kept` has the bundles that are already placed. Agents whose tasks end before the reservation
-    starts are used first. Among them, the largest are preferred, so that few agents are closed to
-    long tasks. The remaining bundles go where they conflict with the fewest tasks.
+    starts are used first. Among them, those with the most room are preferred, so that few agents
+    are closed to long tasks. The remaining bundles go where they conflict with the fewest tasks.
     """
     fitting = [
         (spare, agent)

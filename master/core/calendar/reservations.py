@@ -37,10 +37,10 @@ def create(
     now: Now,
     may_name: Callable[[Obstacle], bool] = lambda _: True,
 ) -> Reservation:
-    """Bind a new reservation to agents, and call `on_durable` once it is in effect.
+    """Create an advance reservation, and call `on_durable` once it is in effect.
 
-    `may_name` selects the tasks that an error may name. Raises InvalidValue, Conflict or TooLarge,
-    without changing state.
+    `may_name` tests whether an error message may reveal a conflicting task. Raises MesosPyError,
+    without changing state, if the reservation is invalid or does not fit.
     """
     new = calendar.parse(call.reservation)
     _check_new(c, new, call.force, now)
@@ -192,7 +192,8 @@ def _apply(c: Cluster, name: str, new: Reservation | None, now: Now) -> None:
         if grows > 0:
             why = "an advance reservation has booked the agent"
             offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
-        # Clear the decline filters, because the rules for the declined resources may have changed.
+        # Clear the offer filters. A framework that declined this agent may want it now that its
+        # reservations have changed.
         c.publish_agent(agent, now, attributes_changed=True)
     c.review_calendar(now)
 

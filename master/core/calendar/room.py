@@ -184,7 +184,10 @@ class Room:
         return found
 
     def obstacles(self, agent: Agent, count: int = 0) -> list[Obstacle]:
-        """Return the allocations that must end to free `count` bundles, or the whole agent."""
+        """Return the tasks and executors that must end for `count` bundles to fit on an agent.
+
+        For a reservation of whole hosts, `count` is ignored and all of `staying` must end.
+        """
         staying, size = self.staying(agent), self.reservation.bundle.scalars
         if not size:
             return staying
@@ -204,7 +207,7 @@ def _left_s(task: Task, now: Now) -> float:
 
 
 def _beyond(held: list[Obstacle], role: str, booked: Mapping[str, int]) -> list[Obstacle]:
-    """Return `held` without the resources that `role` uses within its `booked` amounts."""
+    """Return `held` after deducting the usage of `role`, up to its reserved amounts `booked`."""
     left, found = Counter(booked), []
     for each in held:
         rest = Counter(each.scalars)

@@ -161,8 +161,8 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
     roles = checked_roles(info)
     check_info(info)
     permissions.set_principal("subscribe.framework_info.principal", info, caller)
-    # Exempt the job scheduler, which must be able to subscribe in order to kill its tasks. In a
-    # forbidden role, it gets no new resources instead.
+    # Skip the role checks for the job scheduler, which must be able to subscribe to kill its tasks.
+    # If its role is forbidden, it is only denied new resources.
     if not caller.is_job:
         permissions.authorize_roles(caller, Action.REGISTER_FRAMEWORKS, roles)
         plans.check_roles(c, roles, c.frameworks.get(framework_id))

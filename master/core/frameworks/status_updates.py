@@ -90,7 +90,7 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
 
 
 def _with_pause(status: pb.TaskStatus, task: Task, now: Now) -> bytes:
-    """Serialize a status with `pause` set, because schedulers read it from the latest update."""
+    """Serialize a status with the task's pause state, which schedulers expect in every update."""
     copy = pb.TaskStatus()
     copy.CopyFrom(status)
     master_updates.add_pause(copy, task, now)
@@ -125,8 +125,8 @@ def apply(
         # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
         if task.pause is not None:
-            # End the pause only after releasing the task's resources. In the other order, offers of
-            # the CPUs that the task had lent would be rescinded.
+            # This must follow `release`. Otherwise `end_loan` would take back the CPUs that the
+            # paused task had lent, and needlessly rescind the offers that contain them.
             pauses.end_loan(c, task, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
         if state in _RETURNED and state != task.update_state and status.not_on_agent:

@@ -4,7 +4,7 @@ A paused task keeps its allocation and lends its unreserved CPUs to the agent's 
 ledger changes at once, without waiting for the agent: PAUSE_TASK precedes the borrower's launch on
 the same stream. The agent then confirms or corrects the master's record with UPDATE_PAUSE.
 
-Each pause is a lease, which the master and the agent both end by their own clocks. Pauses are not
+Each pause has an expiry time, which the master and the agent enforce independently. Pauses are not
 persisted; a new leader learns them when agents re-register.
 """
 
@@ -38,8 +38,8 @@ def apply_plans(c: Cluster, now: Now) -> None:
     """Begin, prolong and end pauses as the allocator requests after a cycle."""
     # A custom allocator written for an older mesos-py release may lack `pauses`.
     plans: list[alloc.Pause] = getattr(c.allocator, "pauses", list)()
-    # Apply pauses before resumes. When one task takes over lending CPUs from another, the other
-    # order would briefly overcommit the agent and rescind its offers.
+    # Apply pauses before resumes. If one task is paused so that another can resume, resuming first
+    # would briefly overcommit the agent's CPUs and rescind its offers.
     for plan in sorted(plans, key=lambda each: each.until_s is None):
         task = _find(c, plan.framework_id, plan.task_id)
         if task is None or task.agent_id != plan.agent_id or not _apply(c, task, plan, now):
@@ -139,8 +139,8 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdatePause, now: N
         # with them.
         return
     if was_paused:
-        # Do this only for a paused task, because `end_loan` also cancels the retry delay. After a
-        # failed pause, the agent sends another update for the resume, which must keep that delay.
+        # `end_loan` also cancels the retry delay that follows a failed pause. The condition keeps
+        # that delay intact when the agent reports the failure and then, separately, the resume.
         end_loan(c, task, now)
     if not call.pause.paused:
         _adopt_total(task, state, call.pause)

@@ -164,7 +164,7 @@ def _free_for(c: Cluster, framework: Framework, agent_id: str) -> Resources:
 def _room(need: Need, agents: Iterable[AgentRow], amounts: _Amounts) -> int:
     """Count the tasks of `need` that fit into `amounts` at the same time.
 
-    If the tasks must share the attribute `need.same`, only agents with one value of it count.
+    If the tasks must share an attribute value, such as a rack, the count is for the best value.
     """
     if not need.resources:
         return need.count

@@ -122,7 +122,7 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
 
 
 def apply_limits(c: Cluster, framework: Framework) -> bool:
-    """Cap a framework's declared demand at its roles' limits on demand. Return whether it changed.
+    """Cap a framework's requests at what its roles may declare. Return whether they changed.
 
     Requests count against a limit in declaration order. A request that exceeds the limit has its
     task count reduced. The request is dropped if it is a gang, or if not even one task fits.

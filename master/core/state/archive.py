@@ -1,4 +1,4 @@
-"""The interface through which the core feeds the durable task history."""
+"""The interface through which the master passes ended tasks to the durable task history."""
 
 from __future__ import annotations
 

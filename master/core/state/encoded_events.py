@@ -19,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 _MAX_CACHED_RESOURCES: Final = 1024
 _MAX_CACHED_BYTES: Final = 4096
-# The protobuf tag and length prefix is precomputed for each value size below this.
+# For values shorter than this, the protobuf tag and length bytes come from a precomputed table.
 _MAX_SHORT_BYTES: Final = 512
 
 

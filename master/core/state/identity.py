@@ -9,8 +9,8 @@ from typing import Final
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1.agent_pb2 import Event
 
-# These events are withheld from agents while the registry may be outdated. Note that a DRAIN event
-# can cancel a drain as well as start one.
+# These events are withheld from agents while the registry may be outdated. That includes every
+# DRAIN event, even one that cancels a drain.
 DESTRUCTIVE_EVENTS: Final = frozenset(
     {
         Event.KILL_TASK,
@@ -53,7 +53,10 @@ class Identity:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the registry seems empty, outdated or another cluster's, and is unconfirmed."""
+        """Whether the registry seems empty, outdated or from another cluster.
+
+        This stays true until an operator restores a backup or accepts the registry.
+        """
         return bool(self.record.suspicion)
 
     @property

@@ -6,8 +6,8 @@ Every method preserves this invariant for each agent, and `check` verifies it:
 
 The total excludes what is withheld because the agent's devices are unavailable.
 
-A paused task stays allocated, and its unreserved CPUs are `lent`: they are free a second time. If
-it resumes while a borrower still has them, the agent is `overdrawn` by those CPUs. CPUs that
+A paused task stays allocated, and its unreserved CPUs are `lent`: they also count as free. If the
+task resumes while other tasks still use them, the agent is `overdrawn` by those CPUs. CPUs that
 become free repay the overdraft first, so `free` is never negative.
 
 Resources are allocated through `claim`, either from offers or from the free pool. Each claim
@@ -134,9 +134,10 @@ class Ledger:
         return self._held_under.get(role, _NOTHING)
 
     def held_in_total(self) -> dict[str, int]:
-        """Sum what is offered or allocated. The CPUs that paused tasks lend are counted once.
+        """Sum the offered and allocated resources of the whole cluster.
 
-        Takes time linear in the number of roles and agents.
+        The CPUs of a paused task count only while they are offered to or used by other work. Takes
+        time linear in the number of roles and agents.
         """
         found: dict[str, int] = {}
         for role, amounts in self._held_under.items():
@@ -291,11 +292,10 @@ class Ledger:
         self._first_version = max(self._first_version, row.version + 1)
 
     def withhold(self, agent_id: str, unavailable: Mapping[str, int] | None = None) -> bool:
-        """Remove unavailable devices from an agent's total, to the extent that they are free.
+        """Remove unavailable devices from an agent's total, and return whether the total changed.
 
-        Unreserved resources are removed first. `unavailable` replaces the previous amounts. If it
-        is None, the previous amounts are applied again to the resources that are free now. Returns
-        whether the total has changed.
+        Only free resources can be removed, and unreserved ones go first. `unavailable` sets the
+        amounts to remove. Pass None to retry the previous amounts, after resources were freed.
         """
         row = self._rows[agent_id]
         if unavailable is not None:
@@ -591,7 +591,10 @@ def _pair(owner: Holder | Offered) -> tuple[str, str]:
 def _same_account(
     one: Offered, offers: dict[str, Offered], claims: dict[Holder, Resources]
 ) -> bool:
-    """Return whether all offers and claims have the framework, role and `short` flag of `one`."""
+    """Return whether all `offers` and `claims` are charged to the same account as the offer `one`.
+
+    An account is a framework, a role, and whether the resources are in the short-task share.
+    """
     for offered in offers.values():
         if not one.is_charged_to(offered.framework_id, offered.role, offered.short):
             return False

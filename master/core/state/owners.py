@@ -72,7 +72,7 @@ class Owners:
         self._registry.write(changes, _noop, now)
 
     def restore(self, now: Now) -> None:
-        """Index the stored records, and drop the oldest beyond MAX_OWNERS."""
+        """Load the owner records, and delete the oldest active ones in excess of MAX_OWNERS."""
         ended: list[tuple[int, str]] = []
         active: list[tuple[int, str]] = []
         for key in self._registry.keys(FRAMEWORK_OWNER):

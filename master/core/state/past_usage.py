@@ -45,8 +45,8 @@ class UsageMeans:
 
     def sample(self, held: Mapping[Owner, Mapping[str, int]], now_s: float) -> None:
         """Record `held` as each user's usage for the whole time since the previous sample."""
-        # As an approximation, samples do not decay relative to each other between two calls of
-        # `fold`. With one sample per call, the result is exact.
+        # Only sum the samples here; `fold` later merges the sum into the moving averages. Samples
+        # that are merged together decay alike, which is a small approximation.
         seconds, self._sampled_s = now_s - self._sampled_s, now_s
         for owner, amounts in held.items():
             recent = self._recent.setdefault(owner, {})
@@ -88,8 +88,8 @@ class UsageMeans:
 
 
 def _share(amounts: Mapping[str, float], total: Mapping[str, int]) -> float:
-    # If no agent has a resource now, assume a total of 1 (1000 thousandths). The usage is then kept
-    # in case those agents return.
+    # Assume that the cluster has at least one unit of each resource. Past usage of a resource then
+    # survives while all agents with that resource are away.
     return max(
         (milli / max(total.get(name, 0), 1000) for name, milli in amounts.items()), default=0
     )

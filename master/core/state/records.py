@@ -1,7 +1,7 @@
 """Plain records for the master's tasks, offers, frameworks and agents.
 
-Maps are keyed by ID string. A `link` is the number of a peer's current stream; the shell assigns
-these and never reuses one.
+Maps are keyed by ID string. A `link` is the number of a scheduler's or agent's current stream. Link
+numbers are never reused.
 
 Records that are created for every task are not dataclasses, because mypyc cannot compile a
 generated constructor.
@@ -587,15 +587,15 @@ class Agent:
     drain_sent: bool = False
     # The latest report since the agent last registered.
     network: pb.NetworkUsage | None = None
-    # The agent's security policy, or None if the agent does not report one.
+    # The version and status of the policy that the agent enforces, or None if it reports none.
     policy: PolicyStatus | None = None
     # Identifies the agent's work directory during one boot. See `master.core.agents.clones`.
     origin: str = ""
     # Possible clones: other processes that tried to register with this agent's ID. Maps each
     # process's instance name to the value of `round_trips` at its first attempt.
     rivals: dict[str, int] = field(default_factory=dict)
-    # Whether the agent's task history may have had records at registration. None if the agent keeps
-    # no task history.
+    # False if the agent's local task history was known to be empty when the agent registered. None
+    # if the agent keeps no task history.
     has_history: bool | None = None
     # The messages of the agent's failing health checks, by check name.
     problems: dict[str, str] = field(default_factory=dict)

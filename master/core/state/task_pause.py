@@ -15,7 +15,7 @@ class PauseState:
     Attributes:
         ended_s: The total length of the pauses that have ended.
         since_s: When the current pause began, or None if the task is not paused.
-        resumes_s: When the lease of the current pause ends.
+        resumes_s: When the current pause expires, unless it is extended.
         message: For whom the task is paused, or why the last attempt failed.
         sequence: The number of the latest PAUSE_TASK on the agent's current stream, or 0.
         has_failed: Whether an attempt failed recently, so that the task is not paused again.

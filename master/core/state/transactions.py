@@ -39,16 +39,19 @@ class TransactionLimits:
 
 @dataclass(slots=True)
 class Watcher:
-    """A framework that follows the cell state. Its memory is bounded by the number of agents.
+    """A shared-state scheduler's subscription to the resources of all agents (the cell state).
+
+    The memory used is bounded by the number of agents.
 
     Attributes:
-        backlog: Agents to send, and for each whether its description is also due.
-        known: Agents that the framework has been told about.
+        backlog: The agents whose state must be sent. The value says whether to send the agent's
+            description too.
+        known: The agents that the framework has been told about.
         restart: Whether the next update starts a snapshot.
-        snapshot_left: Entries at the front of the backlog that belong to the snapshot.
+        snapshot_left: The number of entries at the front of `backlog` that belong to the snapshot.
         unacknowledged: The number of updates in flight.
         settings: The framework's settings that decide which agents it may use.
-        outlook: The allocator's latest decisions about the framework's needs.
+        outlook: The allocator's latest decisions about the framework's waiting tasks.
         outlook_due: Whether the framework has yet to be sent `outlook`.
     """
 

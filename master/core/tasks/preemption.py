@@ -30,7 +30,7 @@ def mark_if_revoked(c: Cluster, task: Task) -> None:
     """Treat a scheduler's kill as a preemption if the task already has a preemption notice.
 
     A task that declares a `revocation_cost` is exempt, because a worker that exits on request has
-    saved its work.
+    saved its work. Service instances are exempt too.
     """
     account = c.revocations.accounts.get(AccountKey(task.agent_id, task.framework_id, task.role))
     if account is None or task.revocation_cost is not None or task.unit.service:

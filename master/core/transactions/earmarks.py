@@ -52,9 +52,10 @@ def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
 
 
 def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo], starts_executor: bool) -> None:
-    """Give a `ClaimGate` the tasks' time limit and `Need` name, which select usable bookings.
+    """Tell a `ClaimGate` the time limit and `Need` name of the tasks that it will check.
 
-    A new executor holds its resources without a time limit, whatever the limits of its tasks.
+    The gate uses both to decide which bookings the tasks may use. If the tasks start an executor,
+    there is no time limit, because the executor can outlive them.
     """
     # A `ClaimGate` written for an older mesos-py release may lack these methods.
     if (limit := getattr(gate, "limit_duration", None)) is not None:

@@ -75,10 +75,11 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
 
 
 def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
-    """Reject a new framework whose `info.user` would put it in another tenant's listings.
+    """Keep a new framework out of another tenant's listings, which are selected by `info.user`.
 
-    Any other `info.user` is accepted, because a framework that sets each task's user never runs
-    anything as `info.user`.
+    If an ACL explicitly lets others view `info.user`, the caller must be allowed to view that user
+    too, or to run tasks as that user. Other values are not checked, because a framework that sets
+    each task's user never runs anything as `info.user`.
     """
     if caller.is_job:
         return  # A job's user is authorized when the job is applied, and again at each launch.

@@ -117,7 +117,8 @@ def resolve_executor_volumes(
 def _check_mounts(field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo) -> None:
     """Reject absolute or read-only volume mounts for a container without an image.
 
-    Without an image, a volume is only a symlink in the sandbox, which can be neither.
+    Without an image, a volume is only a symlink in the sandbox. It therefore cannot appear at an
+    absolute path or be made read-only.
     """
     if has_image(container):
         return

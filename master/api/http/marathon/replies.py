@@ -36,7 +36,10 @@ class Budget:
 
     @contextlib.contextmanager
     def hold(self, request: web.Request, amount: int) -> Iterator[None]:
-        """Count `amount` against the limit within the context. A lone request may exceed it."""
+        """Count `amount` against the limit for the duration of the `with` block.
+
+        A request may exceed the limit if it is the only open request.
+        """
         key, principal = object(), caller_of(request).principal
         self._held[key] = (request, principal, amount)
         self._totals[principal] += amount
