@@ -67,8 +67,8 @@ async def problems(
     if not local:
         return [f"{advertised} is not on this host; check --advertise-ip unless NAT forwards it"]
     found = []
-    # Debian maps the host's own name to 127.0.1.1, but other hosts may still resolve the name
-    # correctly.
+    # Do not warn about 127.0.1.1. Debian maps a host's own name to that loopback address, but other
+    # hosts may still resolve the name correctly.
     is_alias = not info.ip and resolved == ["127.0.1.1"] and listening.ip in ("0.0.0.0", "::")
     if not is_alias and all(ipaddress.ip_address(ip).is_loopback for ip in resolved):
         masters = await _resolve(master_host)

@@ -47,7 +47,7 @@ def detect(work_dir: Path) -> Resources:
 
 
 def offerable(usable: Capacity) -> dict[str, int]:
-    """Return the milli-CPUs and milli-MB that an agent confined to `usable` may offer."""
+    """Return how much of the `usable` CPUs and memory (MB) the agent may offer, in thousandths."""
     mem_mb = usable_mb(usable.mem_bytes // MB, 1024)
     return {"cpus": round(usable.cpus * MILLI), "mem": mem_mb * MILLI}
 

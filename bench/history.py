@@ -51,8 +51,8 @@ def run(quick: bool) -> Result:
     pairs = zip(map(_per_task_us, off), map(_per_task_us, on), strict=True)
     overhead = Spread.of([100 * (with_it / without - 1) for without, with_it in pairs])
     writer = Spread.of([100 * each["threads_cpu_s"] / each["cpu_s"] for each in on])
-    # The paired runs are noisy, so use the writer thread's CPU share as a lower bound on the
-    # overhead.
+    # Comparing runs with and without a history is noisy. The overhead is at least the CPU share of
+    # the history's writer thread, so report the larger of the two figures.
     percent = max(overhead.median, writer.median)
     slowest_ms = max(map(max, lookups.values()))
     return Result(

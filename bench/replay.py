@@ -29,8 +29,8 @@ from mesos_py.resources import Resources
 MAX_LOST: Final = 0.005
 MAX_SECONDS: Final = 180
 MAX_BURST_S: Final = 180
-# The maximum fraction by which pausing may lengthen the turnaround of a user whose tasks are
-# paused.
+# The target: pausing a user's tasks may increase that user's job turnaround time by at most this
+# fraction.
 MAX_SLOWDOWN: Final = 0.02
 # The number of agents to use if a trace does not state the size of its cluster.
 AGENTS: Final = 8
@@ -74,7 +74,10 @@ def run(quick: bool, trace: Path | None = None) -> Result:
 def _add_pausing(
     result: Result, jobs: Sequence[TraceJob], found: Mapping[str, Any], unpaused: Mapping[str, Any]
 ) -> None:
-    """Compare turnaround with a `--no-pause` run, for users with short jobs or paused tasks."""
+    """Add rows that compare each user's turnaround time with and without pausing.
+
+    Only users who run nothing but short jobs, or whose tasks were paused, are included.
+    """
     short = set(found["users"]) - {j.owner for j in jobs if j.limit_s > MAX_PAUSING_LIMIT_S}
     bursts_s, slowdowns = [0.0], [0.0]
     for name, user in found["users"].items():

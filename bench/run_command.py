@@ -105,7 +105,7 @@ def run(quick: bool, others: Sequence[Path] = ()) -> Result:
         for number, (name, program) in enumerate(programs.items()):
             master = _start_cluster(running, program, number)
             cases |= {f"{c}: {name}": ([str(program), *c.split()], master) for c in _COMMANDS}
-        # The first round writes the byte code and waits for the agents, so it does not count.
+        # Discard the first round, which includes compiling .pyc files and waiting for the agents.
         times = [
             {title: _time_ms(*case, running.directory) for title, case in cases.items()}
             for _ in range(1 + rounds)

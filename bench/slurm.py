@@ -116,7 +116,10 @@ def _run_jobs(user: _User, count: int) -> dict[str, list[float]]:
 def _measure(
     user: _User, jobs: int, queued: int, repeat: Callable[[int, int], None]
 ) -> dict[str, list[float]]:
-    """Measure one system. `repeat(number, count)` queues `count` jobs like the job `number`."""
+    """Time sbatch, job throughput and squeue on either Slurm or mesos-py.
+
+    `repeat(number, count)` must queue `count` copies of the job with that number.
+    """
     found = {"wait": user.seconds("sbatch", "--wait", "--wrap", "true"), **_run_jobs(user, jobs)}
     repeat(int(user.call(*_LONG_JOB)), queued - 1)
     if (listed := len(user.call("squeue", "-h").splitlines())) != queued:
@@ -133,8 +136,8 @@ def _on_mesos_py(running: Processes, jobs: int, queued: int) -> dict[str, list[f
     env = {"PATH": f"{commands}:{os.defpath}", "MESOS_PY_MASTER": master}
 
     def repeat(number: int, count: int) -> None:
-        # The API fills the queue much faster than sbatch. Copy the first job's details, which
-        # squeue reads.
+        # Submit through the API, which is much faster than sbatch. Copy the first job's `details`,
+        # because squeue reads that field.
         with JobClient(master) as client:
             [first] = client.request("GET", "/submissions", {"number": str(number)})["submissions"]
             job = {"name": first["name"], "command": "sleep 86400", "cpus": 1}

@@ -56,7 +56,11 @@ def run(quick: bool) -> Result:
 
 @step
 def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
-    """Return the times of the upload and of local copies, and the extra MB by kind of process."""
+    """Measure the time and memory needed to upload a file to every agent.
+
+    In the result, "run" is the upload's seconds and "floor" is the seconds for local copies. The
+    other entries are the peak memory growth in MB of each kind of process.
+    """
     path, data = running.directory / "data", os.urandom(size_mb << 20)
     path.write_bytes(data)
     master, address = running.daemon("master")

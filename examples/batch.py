@@ -85,7 +85,7 @@ class Batch(mesos_py.Scheduler):
         job = self.running.get(status.task_id.value)
         if job is None:
             if not mesos_py.is_terminal(status.state):
-                driver.kill_task(status.task_id)  # A lost attempt has reappeared.
+                driver.kill_task(status.task_id)  # A task that was reported lost is still alive.
             return
         if status.state == mesos_py.TASK_RUNNING and job.started_s is None:
             job.started_s = time.monotonic()

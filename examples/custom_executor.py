@@ -159,7 +159,8 @@ class PrimeScheduler(Scheduler):
             else:
                 driver.stop()
             if not mesos_py.is_fault(status):
-                # The executor may be gone with its agent, so do not wait for its reply.
+                # The agent and its executor may be gone, so leave them out of the final query
+                # below.
                 self.executors.pop(agent_id, None)
         if len(self.answers) == len(self.failures):
             self.unanswered = set(self.executors)

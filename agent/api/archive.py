@@ -35,7 +35,10 @@ class Archiver:
     open_directory: Callable[[list[str]], AbstractContextManager[int]]
 
     def records(self, parts: list[str]) -> Iterator[Record]:
-        """Yield the archive of a path. Blocks, and raises if the path itself cannot be read."""
+        """Yield the archive records for the file or directory at the path `parts`.
+
+        This does blocking I/O, and raises an error if the top-level path cannot be read.
+        """
         with contextlib.ExitStack() as stack:
             try:
                 fd = stack.enter_context(self.open_directory(parts))

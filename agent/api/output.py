@@ -64,7 +64,8 @@ class OutputReader:
         self._open_log = open_log
         self._waiting = 0
         self._closed = asyncio.Event()
-        # The tasks that recently received terminal input, each with a timer that deletes its entry.
+        # The tasks whose output is polled more often because they just received input. Each timer
+        # removes its task from this dict.
         self._echoing: dict[TaskKey, asyncio.TimerHandle] = {}
 
     def expect_echo(self, key: TaskKey) -> None:

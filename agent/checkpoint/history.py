@@ -49,8 +49,8 @@ class AgentHistory:
         self._pending: list[tuple[float, float, bytes]] = []
         # The end time of the last task whose record was dropped because `_pending` was full.
         self._dropped_s = 0.0
-        # Whether tasks may have ended already. If so, a newly created history file is marked as
-        # missing the earlier records.
+        # Whether any task may have ended before now. If the history file must then be created, it
+        # records that earlier entries are missing.
         self._has_past = self.existed
         self._flushing = asyncio.Lock()
         self._due = asyncio.Event()

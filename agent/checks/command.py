@@ -72,7 +72,7 @@ class CommandProbes:
         *,
         on_outcome: Callable[[Outcome], None] | None = None,
     ) -> None:
-        """Queue a probe. The caller must flush the launcher.
+        """Queue a probe, which is sent to the warden when the caller flushes the launcher.
 
         `template` is the task's start request, if the task is not the container's main process.
         `on_outcome` receives the result instead of the usual callback.
@@ -113,7 +113,10 @@ class CommandProbes:
             self._bases[request["id"]] = request
 
     def restore(self, request: StartRequest) -> None:
-        """Save the start request of a recovered container, if the warden has no copy."""
+        """Remember a recovered container's start request, on which its probes are based.
+
+        Use this for containers whose request the warden did not save.
+        """
         self._bases[request["id"]] = request
 
     def on_running(self, container_id: str, pid: int) -> None:

@@ -16,11 +16,14 @@ class ContainerEvents(Protocol):
     """Handler for container events. Its methods are called on the event loop."""
 
     def container_waiting(self, container_id: str, reason: str) -> None:
-        """Record what a launch is waiting for, such as "pulling image 'app:1'". Needs no flush."""
+        """Record what a launch is waiting for, such as "pulling image 'app:1'".
+
+        The caller does not need to call `flush_container_events` afterwards.
+        """
         ...
 
     def image_resolved(self, container_id: str, digest: str) -> None:
-        """Record the digest of a container's image, or "". Called before its start."""
+        """Record a container's image digest, or "" if unknown, before the container starts."""
         ...
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:

@@ -283,7 +283,8 @@ class Launcher:
 
     def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
         if sidecars.uses_images(spec):
-            assert self.images is not None  # the core rejects such tasks otherwise
+            # Without an image runtime, validation has already rejected the task.
+            assert self.images is not None
             pulling = self.images.prepare(spec, self._prepare_in_thread, self._requester(spec))
             pulling.add_done_callback(partial(self._prepared, container, spec))
             return
@@ -306,7 +307,7 @@ class Launcher:
             images.stop(container_id)
             is_runc = container_id in images and container_id not in self.supervisors
             if is_runc and images.is_starting(container_id):
-                number = Signal.KILL  # no process could handle SIGTERM yet
+                number = Signal.KILL  # The container has no process yet that could handle SIGTERM.
         container.signal = number
         self._fetcher.stop(container_id)
         if container.phase is not Phase.PREPARING:

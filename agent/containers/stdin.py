@@ -40,7 +40,7 @@ class StdinSockets:
             self.forget(container_id)
 
     def prepare(self) -> None:
-        """Create the directory. Raises OSError."""
+        """Create the directory for the stdin sockets. Raises OSError."""
         self._directory.mkdir(0o700, exist_ok=True)
 
     def reserve(self, container_id: str) -> str:

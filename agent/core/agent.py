@@ -157,7 +157,10 @@ class AgentCore:
             devices.adopt(self.state)
 
     def settle_devices(self, now: Now) -> None:
-        """Update the device assignments after the latest events. Call before taking the effects."""
+        """Update the device assignments after a batch of events.
+
+        This can add effects, so call it before collecting the pending effects.
+        """
         devices.settle(self.state, now)
 
     # --- Recovery --------------------------------------------------------------------------------
@@ -188,8 +191,8 @@ class AgentCore:
     def on_rebooted(self, now: Now, heartbeat: Now | None = None) -> None:
         """Terminate all restored containers, because the host has rebooted.
 
-        `heartbeat` is the last known reading of the previous boot's clocks. The containers' end
-        time is based on `heartbeat` if it is given, and is `now` otherwise.
+        `heartbeat` is the last time at which the agent was known to run before the reboot. The
+        containers' end time is based on `heartbeat` if it is given, and is `now` otherwise.
         """
         ended = now if heartbeat is None else recovery.last_alive(self.state, heartbeat)
         for container_id, exit in recovery.rebooted(
@@ -284,8 +287,8 @@ class AgentCore:
         if task.executor.custom:
             executors.kill(s, task, policy, now)
             if task.executor.abandoned and (grace_s := grace_of(policy)) is not None:
-                # An executor that is shutting down receives no more events, so apply the kill's
-                # grace period to its container.
+                # An executor that is shutting down will not receive the kill event. Kill its whole
+                # container when the requested grace period ends.
                 s.terminate(task.executor, grace_s, now, send_term=False)
         else:
             command_tasks.kill(s, task, policy, now)
@@ -414,7 +417,10 @@ class AgentCore:
         container_events.kill_requested(self.state, container_id, signal, now)
 
     def on_pause_applied(self, container_id: str, number: int, error: str, now: Now) -> None:
-        """Handle the result of PauseContainer, which can fail, or of ResumeContainer."""
+        """Handle the result of a PauseContainer or ResumeContainer effect.
+
+        Only a pause can fail.
+        """
         pauses.applied(self.state, container_id, number, error, now)
 
     def on_probe_ended(

@@ -157,7 +157,8 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
         return with_reserved(s.total, reserved)
     except MesosPyError as error:
         text = f"{reserved} is reserved here: {error.message}{_FORGET}"
-        # A missing device may be temporary, because the CDI files may not list every device yet.
+        # Treat missing devices as a temporary error, because the CDI files may not list every
+        # device yet.
         short = s.total.plain.shortfalls(reserved.plain)
         lacks_devices = any(s.settings.devices.kinds.get(name) for name, _, _ in short)
         raise (HostNotReady if lacks_devices else InvalidValue)(

@@ -71,7 +71,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
 
 
 def _absent_tasks(s: AgentState) -> Iterator[pb.Task]:
-    """Yield the tasks of which only a pending terminal update remains, such as rejected tasks.
+    """Yield untracked tasks, such as rejected ones, that still have a pending terminal update.
 
     REGISTER must list these tasks. Otherwise, the master would report TASK_GONE and then forward
     the pending update as a second terminal state.

@@ -55,9 +55,10 @@ class Foundation:
 async def acquire(
     stack: contextlib.AsyncExitStack, flags: AgentFlags, metrics: Metrics, shutdown: Shutdown
 ) -> Foundation | None:
-    """Lock and open the work directory, and detect the resources. `stack` releases everything.
+    """Lock and open the work directory, and detect the agent's resources.
 
-    Returns None if the agent was told to exit while it waited for disk space.
+    Cleanup callbacks are registered on `stack`. Returns None if the agent was told to exit while it
+    waited for disk space.
     """
     work_dir = flags.work_dir.absolute()
     if (renewal := security.renewal_of(flags)) is not None:

@@ -25,8 +25,8 @@ async def write_heartbeats(
 ) -> None:
     """Write one heartbeat, and then more while containers run, until cancelled."""
     if state.moved or not state.containers:
-        # Wait until a master accepts this agent. Otherwise, a clone could write its own machine
-        # into the heartbeat and later pass for the original.
+        # Wait until a master accepts this agent. Otherwise, an agent on a cloned disk could record
+        # its own machine in the heartbeat file, and later be mistaken for the original agent.
         await registered.wait()
     is_written, problem = False, ""
     while True:

@@ -49,8 +49,8 @@ def start_sandboxes(
         loop.call_soon_threadsafe(kill, victim.container.parts[-1], why)
 
     def stored() -> set[Stored]:
-        # Never count the fetcher cache as over its allocation. The cache has its own size limit,
-        # and is shrunk first on a full disk.
+        # Give the fetcher cache an infinite allocation, so that it never counts as excess usage.
+        # The cache has its own size limit, and is shrunk first on a full disk.
         cache = Stored(fetcher.cache.directory, allocated_bytes=math.inf)
         volumes = stored_volumes(base.work_dir, state.total)
         return {cache, *volumes, *(images.stored() if images else ())}

@@ -1,4 +1,4 @@
-"""The agent's exit, and what happens to its tasks and its ID."""
+"""Shut down the agent, and decide whether its tasks and its agent ID are kept."""
 
 from __future__ import annotations
 
@@ -95,14 +95,17 @@ class Shutdown:
         self.exit_now()
 
     def exit_now(self) -> None:
-        """Resolve `ended`, so that the daemon cleans up and exits. Idempotent."""
+        """Complete the `ended` future, so that the daemon cleans up and exits. Idempotent."""
         if not self.ended.done():
             self.ended.set_result(None)
 
     # --- Clean-up steps, in the order in which they run ------------------------------------------
 
     async def leave_master(self) -> None:
-        """Unregister after a graceful stop. If tasks keep running, only close the `Shell`."""
+        """Unregister from the master after a graceful stop.
+
+        If the tasks are left running, the agent stays registered and only closes its `Shell`.
+        """
         if self.keep_tasks:
             if self.shell is not None:
                 self.shell.close()

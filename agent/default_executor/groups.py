@@ -35,7 +35,7 @@ class Host(Protocol):
         ...
 
     def stop(self, task_id: str, number: int) -> None:
-        """Act like `signal`, but signal the task's program before its children."""
+        """Stop a task gracefully, sending the signal to its program before any child processes."""
         ...
 
     def report(

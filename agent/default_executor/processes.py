@@ -177,7 +177,7 @@ class TaskProcesses:
             self._processes.signal(task_id, number)
 
     def stop(self, task_id: str, number: int) -> None:
-        """Act like `signal`, but signal the task's program before its children."""
+        """Stop a task gracefully, sending the signal to its program before any child processes."""
         pid = dict(self._processes.running()).get(task_id)
         if pid is None:
             self.signal(task_id, number)

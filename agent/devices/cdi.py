@@ -24,7 +24,10 @@ _STAGES: Final = "prestart|createRuntime|createContainer|startContainer|poststar
 
 @dataclass(frozen=True)
 class Entry:
-    """A named entry of a CDI file, with its `own` edits and those `shared` by the whole file."""
+    """A device entry in a CDI file.
+
+    `own` has the entry's `containerEdits`, and `shared` has those that apply to the whole file.
+    """
 
     name: str
     own: Edits
@@ -67,8 +70,9 @@ def parse(document: object) -> list[Entry]:
 def distinct(entries: Iterable[Entry], resolve: Callable[[str], str]) -> list[list[Entry]]:
     """Group the entries that name the same device, with the preferred name first.
 
-    Entries for several devices, such as `all`, are left out, and so is a device whose partitions
-    are listed. `resolve` makes a node's host path canonical.
+    Entries that cover several devices, such as `all`, are omitted. If a device's partitions have
+    their own entries, the whole device is omitted too. `resolve` returns the canonical path of a
+    device node on the host.
     """
     listed = list(entries)
     groups: dict[frozenset[str], list[Entry]] = {}

@@ -43,9 +43,10 @@ class Discovery:
     def __init__(
         self, kinds: Mapping[str, str], directories: Sequence[str], *, mounts: bool = True
     ) -> None:
-        """Look for the CDI kind of each resource in `kinds`.
+        """Set up the discovery of devices from the CDI files in `directories`.
 
-        If `mounts` is false, a device is usable even if the files that it would mount are missing.
+        `kinds` maps each resource to its CDI kind, such as "gpus" to "nvidia.com/gpu". If `mounts`
+        is false, a device is usable even if the files that it would mount are missing.
         """
         self._mounts = mounts
         self.errors: list[str] = []
@@ -53,8 +54,8 @@ class Discovery:
         self._kinds = kinds
         self._directories = directories
         self._files: dict[Path, _File] = {}
-        # Both maps keep a device that has disappeared, so that the device is reported as missing
-        # and stays closed to other tasks.
+        # A device stays in these two maps after it disappears. The agent can then report it as
+        # missing, and still denies other tasks access to it.
         self._devices: dict[str, Device] = {}
         self._numbers: dict[str, DeviceNumber] = {}
 
@@ -177,7 +178,7 @@ def _check_node(node: Node) -> Node:
     )
 
 
-# Cached during a scan, because all GPUs share dozens of libraries.
+# Results are cached during a scan, because every GPU lists the same dozens of driver libraries.
 @functools.cache
 def _check_mount(mount: Mount) -> Mount:
     if not mount.is_bind:

@@ -23,7 +23,10 @@ class DeviceManager:
     """The agent's devices. Call `detect` and `check` once, then `scan` for each update."""
 
     def __init__(self, flags: DeviceFlags, *, enforced: bool, runs_images: bool = True) -> None:
-        """Parse the flags. `enforced` is whether cgroups restrict host tasks' access to devices."""
+        """Parse the device flags.
+
+        `enforced` is whether cgroups restrict device access for tasks that run without an image.
+        """
         self.settings = DeviceSettings(parse_kinds(flags.devices), enforced)
         self._cdi = {name: kind for name, kind in self.settings.kinds.items() if kind}
         self._directories = flags.cdi_spec_dirs if self._cdi else ()

@@ -97,7 +97,8 @@ def unpack(
 ) -> int:
     """Extract `source`, whose sandbox path is `target`, and return the number of entries.
 
-    With `exact`, the files of a tar archive keep their modification times and can be read-only.
+    If `exact` is set, files from a tar archive keep their modification times and are not forced to
+    be writable.
 
     Raises `UnsafeEntry` or `LimitExceeded` for rejected content, BadArchive for corrupt data and
     OSError for write failures.
@@ -166,8 +167,8 @@ class _Writer:
                 write_all(fd, data)
                 self.bytes += len(data)
                 self._progress(self.entries, self.bytes)
-            # Do not apply an mtime of 0, which all of a job's `files` have. With a constant mtime,
-            # HTTP caches would not notice changed files.
+            # An mtime of 0 means "not set", as in a job's `files`. Keep the current time in that
+            # case, because HTTP caches would miss changes to a file whose mtime is always 0.
             if self._exact and mtime:
                 os.utime(fd, (mtime, mtime))
         finally:
@@ -294,11 +295,11 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
 
 
 def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
-    """Return whether the zip that `zipfile` found is only a member of another archive.
+    """Return whether the zip that `zipfile` found is nested inside another archive.
 
-    In a truncated zip, for example, `zipfile` finds the end record of the last jar inside it. Extra
-    data only before or only after a zip is normal, such as the script that starts an executable
-    zip.
+    For example, if a zip that contains jar files is truncated, `zipfile` finds the last jar
+    instead. Extra data on just one side of a zip does not imply nesting: an executable zip starts
+    with a script.
     """
     start = min((each.header_offset for each in archive.infolist()), default=archive.start_dir)
     source.seek(0)
@@ -307,8 +308,8 @@ def _is_embedded(archive: zipfile.ZipFile, source: BinaryIO) -> bool:
     end = source.read(_ZIP_END_BYTES)
     if not end.startswith(_ZIP_END_SIGNATURE):
         return start > 0
-    # The outer zip may be truncated exactly at the end of the inner zip. The inner zip's recorded
-    # offsets then differ from the actual positions in the file.
+    # A file that ends like a zip may still be an outer zip that was truncated right after an inner
+    # one. Detect this by the inner zip's offsets, which do not match the positions in the file.
     directory_offset = int.from_bytes(end[16:20], "little")
     is_shifted = directory_offset not in (archive.start_dir, _ZIP64_OFFSET)
     return starts_as_zip and start > 0 and is_shifted

@@ -210,7 +210,8 @@ class Cache:
     ) -> list[Key]:
         """Choose cache entries to evict in order to free `needed` bytes.
 
-        Tenants that use at most `share` bytes keep their entries, except for `requester`.
+        Entries are taken only from the tenant `requester`, and from tenants that use more than
+        `share` bytes.
         """
         unused: dict[str, deque[Key]] = {tenant: deque() for tenant in used}
         for key, entry in self._entries.items():

@@ -41,8 +41,8 @@ from mesos_py.v1.transfer_pb2 import GetUploadRequest
 
 log = logs.get("agent.fetcher")
 
-# The concurrency limit for each of: URI downloads, upload transfers and unpacking. Tenants share
-# each limit evenly.
+# The maximum number of concurrent operations. URI downloads, upload transfers and unpacking each
+# have their own limit of this size, which tenants share evenly.
 MAX_CONCURRENT: Final = 8
 # Agent variables that the subprocess needs: proxies, certificates, locale and Hadoop.
 _INHERITED_ENV: Final = (
@@ -219,8 +219,8 @@ class Fetcher:
             try:
                 return await self.cache.get(_key(owner, item), fill, turns.tenant)
             except OutOfTime as error:
-                # If another task's download timed out, retry, provided that this task has more time
-                # left than the failed download took.
+                # The shared download ran out of time. Retry only if another task started it, and
+                # this task has more time left than that attempt took.
                 if error.turns is turns or error.spent_s >= turns.left_s:
                     raise
                 turns.left_s -= error.spent_s
@@ -306,8 +306,8 @@ class Fetcher:
                     watch = JobMonitor(job, destination, reservation, turns.working_on, now_s)
                     await self._read_messages(process, job, watch)
                 finally:
-                    # After EOF the process is already exiting, and `kill` could reap it before
-                    # asyncio does.
+                    # Skip the kill after EOF, when the process is already exiting. `kill` could
+                    # reap the process before asyncio does.
                     assert process.stdout is not None
                     if process.returncode is None and not process.stdout.at_eof():
                         with contextlib.suppress(ProcessLookupError):

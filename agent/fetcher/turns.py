@@ -12,7 +12,12 @@ from agent.sharing.slots import FairSlots
 
 
 class OutOfTime(Exception):
-    """A fetch timed out. `turns` identifies the fetch, and its last step took `spent_s`."""
+    """A fetch timed out.
+
+    Attributes:
+        turns: The timeout tracker of that fetch.
+        spent_s: The duration of the step that timed out.
+    """
 
     def __init__(self, turns: Turns, spent_s: float) -> None:
         super().__init__()

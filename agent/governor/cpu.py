@@ -38,7 +38,7 @@ class _Account(NamedTuple):
 
 
 class ServicePrecedence:
-    """Raises and restores the cgroup CPU weights of services. Methods block."""
+    """Raises and restores the cgroup CPU weights of services. Its methods do blocking I/O."""
 
     def __init__(self, usable_cpus: float, offered_cpus: float) -> None:
         self._usable_cpus = usable_cpus
@@ -83,8 +83,9 @@ class ServicePrecedence:
             if each.cgroups("cpu") and (accounted := each.cgroups("cpuacct")):
                 parents[accounted[1]].append(each)
         # Docker containers and other containers have separate parent cgroups. If one parent exceeds
-        # its CPU budget, raise no weights under the other parent. A raised service there would take
-        # most of its parent's reduced CPU time and starve its siblings.
+        # its CPU budget, raise no weights under the other parent. A service with a raised weight
+        # takes most of its parent's share, which would leave its siblings too little to compete
+        # with the busy parent.
         hogs = {
             parent
             for parent, below in parents.items()
@@ -111,8 +112,8 @@ class ServicePrecedence:
     def _raise(self, group: Group, milli_cpus: int) -> None:
         is_v1 = group.has("cpu.shares")
         name, convert = ("cpu.shares", cpu.shares) if is_v1 else ("cpu.weight", cpu.weight)
-        # Count at least one CPU, because even a small service needs a whole core while it answers a
-        # request.
+        # Base the weight on at least one CPU, because even a small service needs a whole core while
+        # it answers a request.
         raised = convert(FACTOR * max(milli_cpus, MILLI))
         # Read the weight every time, because resizing the container or reloading systemd overwrites
         # it.

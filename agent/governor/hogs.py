@@ -22,8 +22,8 @@ from mesos_py.resources.vector import MILLI
 # The interval for rechecking a container that is set to SCHED_IDLE. It can be long, because new
 # threads inherit the policy.
 RECHECK_S: Final = 5.0
-# The number of threads after which one `adjust` call stops. The next call continues with the
-# remaining containers.
+# One `adjust` call stops after examining this many threads, to bound its run time. The next call
+# continues with the remaining containers.
 _MAX_THREADS: Final = 500
 # The value of RLIMIT_NICE that allows the default priority, and nothing higher.
 _NICE_ZERO: Final = 20
@@ -38,7 +38,7 @@ class Hogs:
         self._due_s: dict[Group, float] = {}
 
     def recover(self, groups: Iterable[Group]) -> None:
-        """Assume that these cgroups use SCHED_IDLE, which a crashed agent may have left set."""
+        """Track these cgroups as set to SCHED_IDLE, in case a crashed agent left them that way."""
         self._marked.update(groups)
 
     def adjust(self, rivals: Mapping[Group, int], now_s: float) -> None:
@@ -88,10 +88,10 @@ def _is_runnable(thread: int) -> bool:
 
 
 def _allow_return(thread: int) -> bool:
-    """Raise RLIMIT_NICE so that a thread may leave SCHED_IDLE. Return whether it may.
+    """Raise RLIMIT_NICE so that a thread is allowed to leave SCHED_IDLE by itself.
 
-    Otherwise, setting SCHED_IDLE would break a task that calls `pthread_create` with an explicit
-    scheduling policy.
+    Returns False if the thread would still lack that permission. Such a thread must not be set to
+    SCHED_IDLE, because `pthread_create` with an explicit scheduling policy would then fail.
     """
     try:
         if 0 <= resource.prlimit(thread, resource.RLIMIT_NICE)[0] < _NICE_ZERO:

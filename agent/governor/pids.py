@@ -29,7 +29,7 @@ def tightest_pool(ancestors: Iterable[Group]) -> Pool:
 
 
 class ProcessShares:
-    """Lowers and restores the process limits of containers. Methods block."""
+    """Lowers and restores the process limits of containers. Its methods do blocking I/O."""
 
     def __init__(self) -> None:
         self._rationing = PidRationing()
@@ -41,7 +41,11 @@ class ProcessShares:
         return len(self._restricted)
 
     def adjust(self, members: Sequence[Member]) -> dict[str, Limitation]:
-        """Update containers' process limits, and return new `Limitation` reports by container."""
+        """Update the containers' process limits.
+
+        Returns a `Limitation` by container ID for each container that must be killed, or that has
+        come close to its lowered limit for the first time.
+        """
         known = {each.container_id: each for each in members if each.cgroups("pids")}
         by_parent = {each.cgroups("pids")[1]: each for each in known.values()}
         pool = tightest_pool(g for each in by_parent.values() for g in each.cgroups("pids")[1:])

@@ -1,4 +1,4 @@
-"""Decide who has precedence on the CPU, and who must stop creating processes. No I/O."""
+"""Decide which containers get a raised CPU weight or a lowered process limit. No I/O."""
 
 from __future__ import annotations
 
@@ -20,25 +20,28 @@ class Budget:
     is_within: bool = True
 
     def charge(self, cpus: float, elapsed_s: float, used_s: float) -> None:
-        """Account for an interval in which `used_s` CPU seconds were used."""
+        """Credit `cpus` for `elapsed_s` seconds, and debit the `used_s` CPU seconds consumed."""
         change_s = cpus * elapsed_s - used_s
         if not self.is_within:
-            # A container that is over budget runs at its normal weight, so any use above its
-            # allocation is spare CPU time. Do not charge for that time.
+            # A container that is over budget has already lost its raised CPU weight. It can exceed
+            # its allocation only by using idle CPUs, so do not charge it for the excess.
             change_s = max(change_s, 0.0)
         self.credit_s = min(self.credit_s + change_s, cpus * BURST_S)
         self.is_within = self.credit_s > (0.0 if self.is_within else cpus * BURST_S / 2)
 
 
 class Pool(NamedTuple):
-    """A limit on processes and threads, and how much of it is unused."""
+    """A pool of process IDs: the maximum number of processes and threads, and the number free."""
 
     size: int
     free: int
 
     @property
     def is_scarce(self) -> bool:
-        """Whether over half of the PIDs are in use, so one tenant could hold more than are free."""
+        """Whether over half of the PIDs are in use.
+
+        Only then can one tenant hold more PIDs than remain free.
+        """
         return self.free < self.size / 2
 
 
@@ -75,8 +78,9 @@ class PidRationing:
         limits: dict[str, int] = {}
         for own in greedy:
             level = max(pool.free // (2 * len(own)), MIN_PIDS)
-            # Small containers may grow to `level`. Larger containers get `slack` extra PIDs, so
-            # that they can replace their threads.
+            # A small container may grow to `level` processes. A larger container is capped at its
+            # size when it was first restricted, plus `slack` PIDs so that it can still replace its
+            # threads.
             slack = max(level // (8 * len(greedy)), 2)
             limits |= {name: max(level, self._anchors[name] + slack) for name in own}
         if (missing := pool.size / 16 - pool.free) <= 0:
@@ -84,7 +88,10 @@ class PidRationing:
         return Restrictions(limits, self._victims(greedy, floor, missing))
 
     def _victims(self, greedy: list[dict[str, int]], floor: float, missing: float) -> list[str]:
-        """Choose containers to kill, most growth first, until `missing` PIDs would be freed."""
+        """Choose containers to kill in order to free `missing` PIDs.
+
+        Each victim is the container that has grown most, within the tenant that has grown most.
+        """
 
         def growth(counts: Mapping[str, int]) -> tuple[int, int]:
             total = sum(counts.values())

@@ -34,7 +34,7 @@ class Disk:
     """Checks that the work directory's file system is writable and has enough free space."""
 
     def __init__(self, work_dir: Path, flags: HealthFlags) -> None:
-        """Read the free-space minimums. Raises InvalidValue if the disk can never meet one."""
+        """Read the minimum free space and inodes. Raises InvalidValue if the disk is too small."""
         self._work_dir = work_dir
         found = os.statvfs(work_dir)
         size = found.f_blocks * found.f_frsize

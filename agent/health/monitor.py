@@ -109,7 +109,10 @@ class HealthMonitor:
         self.check_disk()
 
     def diagnose(self, done: Callable[[str], None]) -> None:
-        """Check whether the host caused a failed launch, and call `done` with the fault or ""."""
+        """Check whether a fault of the host made a launch fail.
+
+        `done` is called later with a description of the fault, or with "" if the host is healthy.
+        """
         self._failed_launches.append(done)
         self._launch_failed.set()
 

@@ -39,7 +39,7 @@ class ProcessChecks:
         self._work_dir = work_dir
 
     def by_name(self, script: Path | None) -> dict[str, Check]:
-        """Return the checks for the monitor."""
+        """Return the health checks that `HealthMonitor` runs, by name."""
         checks: dict[str, Check] = {"launcher": self.ping, "launches": self.launch}
         if script is not None:
             checks["script"] = partial(self.script, script.absolute())

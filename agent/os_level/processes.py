@@ -71,8 +71,8 @@ class _Group:
         self.orphans: set[int] = set()
         # After SIGTERM, remaining processes may run until SIGKILL is requested.
         self.in_grace = False
-        # Set by `spare`: the caller, not this module, signals the processes during the grace
-        # period.
+        # Whether `spare` was called. If so, this module does not send SIGTERM to new orphans during
+        # the grace period, because the caller signals the processes itself.
         self.is_spared = False
 
 
@@ -152,7 +152,8 @@ class Processes:
     def spare(self, container_id: str) -> None:
         """Start a container's grace period without sending a signal.
 
-        Its other processes may then outlive the main process until SIGKILL is requested.
+        If the main process then exits, the container's other processes keep running until SIGKILL
+        is requested.
         """
         if (group := self._groups.get(container_id)) is not None:
             group.in_grace = group.is_spared = True
@@ -274,8 +275,9 @@ class Processes:
                     _kill_group(group.pid, number)
                     break
         for pid in group.orphans:
-            # Kill the orphan's whole group. In another PID namespace, the orphan's children would
-            # not be reparented to this process.
+            # If the orphan leads a session, kill its whole process group. Its children may be in
+            # another PID namespace, and would then not be reparented to this process when the
+            # orphan dies.
             if number == signal.SIGKILL and leads_session(pid):
                 _kill_group(pid, number)
             _kill(pid, number)

@@ -21,8 +21,8 @@ from mesos_py.base import syscalls
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a background process keeps writing.
 _LAST_READS: Final = 256
-# Tells the relay that the task is being stopped, so that the task's other processes may outlive its
-# main process.
+# The signal that tells the relay that the task is being stopped. The relay then keeps copying the
+# output of the task's other processes after the main process has exited.
 LINGER_SIGNAL: Final = signal.SIGRTMAX
 
 

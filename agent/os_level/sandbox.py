@@ -101,7 +101,8 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
 def parent_mode(above: int) -> int:
     """Return the mode for a new subdirectory of `above` that will hold sandboxes or volumes.
 
-    If other users can search `above` but not list it, the same holds for the new directory.
+    `above` is a directory descriptor. The mode is 0711 if other users can enter that directory but
+    not list it, and 0755 otherwise.
     """
     mode = os.fstat(above).st_mode
     return 0o711 if mode & (stat.S_IXGRP | stat.S_IXOTH) and not mode & LISTABLE else 0o755

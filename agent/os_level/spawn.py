@@ -61,7 +61,8 @@ class StartRequest(TypedDict):
     tty: NotRequired[tuple[int, int]]
     # Whether to relay output to the logs through pipes. Ignored with a terminal.
     piped: NotRequired[bool]
-    # The path of the socket on which the relay takes stdin. Implies `piped`.
+    # The path of the Unix socket that accepts input for the task's stdin. Setting it implies
+    # `piped`.
     stdin: NotRequired[str]
     # Whether the warden should save this request for command probes.
     probed: NotRequired[bool]
@@ -95,8 +96,8 @@ class Spawner:
         """Create the spawner. Children get a new session if `sessions`, or else a process group."""
         self._sessions = sessions
         self._root = os.open(work_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        # The default stdin. O_RDWR distinguishes it from the /dev/null that a shell opens for
-        # `command &`.
+        # The default stdin of tasks. A shell opens /dev/null read-only for `command &`, so using
+        # O_RDWR here lets the agent tell foreground commands from background ones.
         self.null = os.open("/dev/null", os.O_RDWR | os.O_CLOEXEC)
 
     def start(

@@ -37,14 +37,17 @@ def short_address(path: str) -> Iterator[str]:
 
 
 class StdinServer:
-    """A Unix socket server that forwards input to a task's non-blocking `fd`. Raises OSError."""
+    """A Unix socket server that forwards input to a task's stdin, the non-blocking `fd`.
+
+    Raises OSError if the socket cannot be created.
+    """
 
     def __init__(self, path: str) -> None:
         self.fd = -1
         self._received = 0
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        # Remove any socket left by a failed attempt to start the task. Each directory in PATH is
-        # tried in a new process.
+        # The socket may already exist. The task's program is searched for in each PATH directory by
+        # a new process, and a failed attempt leaves its socket behind.
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)  # noqa: PTH108
         with short_address(path) as address:

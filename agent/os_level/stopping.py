@@ -19,8 +19,8 @@ from agent.os_level.processes import marked_container, read_file, stat_fields
 
 # The process states for stopped, traced, zombie and dead. See proc_pid_stat(5).
 _IDLE_STATES: Final = (b"T", b"t", b"Z", b"X")
-# Identifies a task's output relay, which is a fork of the warden and so has the warden's command
-# line.
+# Matches the command line of a relay, the process that copies a task's output. A relay is forked
+# from the warden, so it has the warden's command line.
 _RELAY: Final = b"\0-m\0agent.containers.warden\0"
 
 
@@ -57,8 +57,9 @@ class ProcessTable:
         self._children: defaultdict[int, list[Process]] = defaultdict(list)
         for each in self._by_pid.values():
             self._children[each.parent].append(each)
-        # A cache of the container id in each process's environment. Reading an environment is slow,
-        # and every search checks the other containers' main processes.
+        # A cache of the container ID found in each process's environment, by pid. Reading an
+        # environment is slow, and searches for different containers read many of the same
+        # processes.
         self._marks: dict[int, str] = {}
 
     def get(self, pid: int, ticks: int) -> Process | None:
@@ -120,8 +121,8 @@ class ProcessTable:
     ) -> bool:
         """Return whether a process is an orphan with the container's id in its environment.
 
-        A process counts as an orphan if its parent is older than the container. That is true of the
-        warden and init, which adopt orphans.
+        A process counts as an orphan if its parent is older than the container. Orphans are adopted
+        by the warden or by init, and both started before the container.
         """
         parent = self._by_pid.get(process.parent)
         if parent is not None and parent.ticks > ticks:
@@ -132,7 +133,10 @@ class ProcessTable:
 
 
 def first_generation(main: int, ticks: int) -> list[Process]:
-    """Return a container's main process, or its children if it is the output relay."""
+    """Return a list with a container's main process.
+
+    If the main process is the relay that copies the task's output, return its children instead.
+    """
     process = _process(main)
     if process is None or process.ticks != ticks:
         return []

@@ -23,7 +23,7 @@ from agent.os_level.users import User
 
 VARIABLE: Final = "TMPDIR"
 DIRECTORY: Final = "tmp"
-# The file in DIRECTORY that holds the path of the alias.
+# The file in DIRECTORY that records the path of the short symlink to DIRECTORY (the alias).
 ALIAS_FILE: Final = ".alias"
 PRIVATE: Final = 0o700
 SEARCHABLE: Final = 0o711

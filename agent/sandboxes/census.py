@@ -20,7 +20,8 @@ from agent.os_level import sandbox
 from agent.sandboxes.inventory import SandboxInfo, Size
 from agent.sharing.threads import TenantThreads
 
-# A slow measurement of running containers is cached for this multiple of the time that it took.
+# A slow disk usage measurement is cached for this multiple of its duration. For example, a result
+# that took 2 s is reused for 10 s.
 _REUSE_RATIO: Final = 5
 
 
@@ -80,7 +81,8 @@ class Census:
         for each in containers:
             with contextlib.suppress(OSError):  # The container has no sandbox yet.
                 by_tenant[Path(self._work_dir, *each.parts).lstat().st_uid].append(each)
-        new, rounds = [], self._rounds  # `expire` may replace the dictionary meanwhile
+        # Keep a local reference, because `expire` may replace `_rounds` during this call.
+        new, rounds = [], self._rounds
         for uid, own in by_tenant.items():
             if uid not in rounds or rounds[uid][0].expires_s < time.monotonic():
                 made = _Round()
@@ -130,7 +132,7 @@ class Census:
 def expiry_s(began_s: float, slow_s: float) -> float:
     """Return the time until which a measurement that has just finished is reused."""
     now_s = time.monotonic()
-    # Reuse only slow measurements, because a stale size could get a task killed for a file that it
-    # has deleted.
+    # Cache a measurement only if it was slow. Fresh sizes are safer, because a stale size could get
+    # a task killed for files that it has already deleted.
     is_slow = now_s - began_s > slow_s / 2
     return now_s + (now_s - began_s) * _REUSE_RATIO * is_slow

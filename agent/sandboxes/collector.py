@@ -58,7 +58,8 @@ class Limits:
     headroom: float = 0.1
     interval_s: float = 60.0
     rescan_s: float = RESCAN_S
-    # Each tenant's newest sandboxes are spared up to this fraction of the disk.
+    # The fraction of the disk that each tenant may fill with its newest sandboxes, which are
+    # protected from early removal.
     allowance: float = 0.01
     # Whether containers that exceed their `disk` allocation are killed when the disk is nearly
     # full.
@@ -89,8 +90,8 @@ def _space(path: str) -> tuple[Size, list[float]]:
 class Collector:
     """The sandbox garbage collector of a work directory. Only `sweep` and `make_room` block.
 
-    `is_live` must be thread-safe, and true from before a sandbox is created until the agent has
-    finished with its container.
+    `is_live` takes a container ID and must be thread-safe. It must return True from before the
+    container's sandbox is created until the agent has finished with the container.
     """
 
     def __init__(
@@ -111,7 +112,8 @@ class Collector:
         self.deletions = Deletions(work_dir)
         # Set while the agent lacks space for new tasks.
         self.urgent = False
-        # The timeout for each wait on a tenant's measurements or deletions, or None for no timeout.
+        # How long a sweep waits for the background threads that measure disk usage or delete files.
+        # None means no timeout.
         self.patience_s: float | None = None
         self._census = Census(work_dir)
         self._stored = StoredCensus(work_dir)
@@ -183,7 +185,8 @@ class Collector:
     def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> bool:
         """Try to free `lacking()` bytes for an image pull.
 
-        Return False if a later call may free more.
+        Returns True if enough space is free or nothing more can be freed, and False if the caller
+        should try again later.
         """
         with self._lock:
             now_wall_s, deleting = time.time(), self.deletions.pending()
@@ -204,8 +207,8 @@ class Collector:
         self._stuck.clear()
         self.deletions.empty_leftovers()
         self._rescan(now_wall_s)
-        # Sandboxes that exceed the age limit even for an empty disk are removed without being
-        # measured.
+        # First remove the sandboxes that would have expired even if the disk were empty. Their
+        # sizes do not matter, so they are not measured.
         removed = self._remove(self._older(now_wall_s, max_age_s, 0.0), now_wall_s)
         removed += self._remove_aged(now_wall_s, max_age_s)
         if self.urgent:
@@ -236,14 +239,14 @@ class Collector:
         ]
 
     def _limit_s(self, usage: float, published: bool) -> float:
-        # A sandbox with published data is kept for the full GC delay, as long as the disk has
-        # enough free space.
+        # A sandbox with a `published` directory is kept for the full GC delay, as long as the disk
+        # has enough free space.
         if published and usage <= 1.0 - self._limits.headroom:
             return self._limits.gc_delay_s
         return age_limit_s(self._limits, usage)
 
     def _older(self, now_wall_s: float, max_age_s: float, usage: float) -> list[SandboxInfo]:
-        """Return the completed sandboxes that exceed the age limit for `usage`."""
+        """Return the completed sandboxes that would have expired at the given disk `usage`."""
         return [
             each
             for each in self._completed()
@@ -265,8 +268,8 @@ class Collector:
         if not any(x.age_s >= self._limit_s(usage, x.published) for x in ledger.surplus):
             return 0
         ledger, _ = self._ledger(kind, usage, deleting, now_wall_s)
-        # Subtract the space that was freed during the measurement, so that it does not shorten the
-        # age limit of the remaining sandboxes.
+        # Files may have been deleted during the measurement. Subtract their space, because an
+        # overstated usage would make the remaining sandboxes expire too early.
         usage -= max(0.0, used[kind] - _space(self._work_dir)[1][kind])
 
         def limit_s(usage: float, published: bool) -> float:
@@ -307,7 +310,10 @@ class Collector:
         *,
         only_completed: bool = False,
     ) -> tuple[Ledger, dict[tuple[str, ...], Measured]]:
-        """Measure what each tenant stores. Also return the running containers, by sandbox."""
+        """Measure each tenant's disk usage.
+
+        Returns the `Ledger`, and the measurements of the running containers by sandbox path.
+        """
         capacity, _ = _space(self._work_dir)
         shares: list[Share] = []
         measured: list[Measured] = []
@@ -319,7 +325,7 @@ class Collector:
             # The measurement is stale if the directories changed meanwhile, such as when a finished
             # image pull moved its files.
             is_complete &= is_current and stored == self.host.stored()
-        # A container that has ended meanwhile counts as completed.
+        # Treat containers that exited during the measurement as completed rather than running.
         self._touch_exited()
         sandboxes = self._completed()
         ended = {each.parts for each in sandboxes}
@@ -339,8 +345,8 @@ class Collector:
 
         def hold(parts: tuple[str, ...], uid: int, size: Size, allocated_bytes: float) -> Holding:
             total = size[kind] / capacity[kind]
-            # A `disk` allocation covers the same fraction of the file system's inodes as of its
-            # bytes.
+            # Apply the `disk` allocation to inodes too. For example, allocating 10% of the file
+            # system's bytes also covers 10% of its inodes.
             covered = min(total, allocated_bytes / capacity.bytes)
             return Holding(parts, uid, total - covered, covered=covered)
 
@@ -402,8 +408,8 @@ class Collector:
             return False
         if found.idle_since_wall_s > each.idle_since_wall_s:
             self._known[each.parts] = found
-            # Remove a recently modified sandbox only if the disk is so full that the age limit is
-            # zero.
+            # The sandbox was modified after it was chosen. Keep it, unless the disk is so full that
+            # sandboxes of any age are removed.
             return self._usage(self._work_dir) >= 1.0 - self._limits.headroom
         return True
 

@@ -1,4 +1,4 @@
-"""Describe live containers to the garbage collector, and explain their eviction."""
+"""Describe running containers to the sandbox collector, and report why it killed a container."""
 
 from __future__ import annotations
 

@@ -11,11 +11,12 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-# A tenant's completed sandboxes above this fraction of the disk are removed before any task is
-# killed, so that one tenant's job array cannot cause the eviction of another tenant's long job.
+# If a tenant's completed sandboxes fill more than this fraction of the disk, the excess is removed
+# before any task is killed. Otherwise, one tenant's many short tasks could get another tenant's
+# long job evicted.
 LARGE: Final = 0.1
-# With more tenants than this, each tenant's allowance for recent sandboxes shrinks, so that the
-# total stays bounded.
+# Each tenant gets an allowance of disk space for its newest sandboxes. With more tenants than this,
+# the allowances shrink, so that their total stays the same.
 MAX_ALLOWANCES: Final = 5
 
 
@@ -30,7 +31,7 @@ class Holding(NamedTuple):
     size: float
     age_s: float = 0.0
     published: bool = False
-    # Usage in addition to `size` that a `disk` allocation covers.
+    # The usage that falls within a `disk` allocation. It is not included in `size`.
     covered: float = 0.0
 
 
@@ -42,7 +43,10 @@ class Relief(NamedTuple):
 
 
 class Ledger:
-    """Each tenant's unallocated disk usage (its load), for making one removal decision.
+    """A snapshot of tenants' disk usage, from which to choose the data to remove.
+
+    A tenant's load is the part of its usage that no `disk` allocation covers. Use each ledger for
+    only one decision.
 
     Args:
         completed: The sandboxes of completed containers.
@@ -88,12 +92,15 @@ class Ledger:
             holdings.sort(key=lambda each: (each.published, -each.age_s))
 
     def aged(self, usage: float, limit_s: Callable[[float, bool], float]) -> list[Holding]:
-        """Choose the sandboxes that are older than `limit_s(usage, published)`.
+        """Choose the sandboxes that have exceeded their maximum age.
 
-        To compute a tenant's age limit, every other tenant's usage is capped at that tenant's own.
-        For example, if Alice fills 85% of the disk and Bob 3%, then Bob's sandboxes age as on a
-        disk at 6%. Unless Bob's sandboxes exceed LARGE, that also holds if Alice was allocated her
-        85%.
+        `limit_s(usage, published)` returns the maximum age, which falls as the disk fills. To
+        protect light users, the usage is computed as if no tenant used more space than the
+        sandbox's owner. For example, if Alice fills 85% of the disk and Bob 3%, Bob's sandboxes
+        expire as if the disk were 6% full.
+
+        There is one exception: if Bob's sandboxes exceed LARGE, the space that Alice uses within
+        her `disk` allocations counts in full.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
@@ -129,8 +136,9 @@ class Ledger:
                 take(each, relief.remove)
             else:
                 modest.append(each)
-        # A tenant must not lose data just because another tenant has even more data that cannot be
-        # removed.
+        # `floor` is the largest amount of unremovable data that any tenant has. Tenants that use
+        # less space than `floor` are exempt below, because they are not the main cause of the
+        # shortage.
         fixed = {x: self._kept[x] + (0 if may_evict else self._excess[x]) for x in self._loads}
         floor = max(fixed.values(), default=0.0)
 
@@ -149,11 +157,11 @@ class Ledger:
         return relief
 
     def admit(self, uid: int, incoming: float, needed: float) -> list[Holding]:
-        """Choose sandboxes to remove so that an image pull gets `needed` space, or return [].
+        """Choose sandboxes to remove to free `needed` space for an image pull by tenant `uid`.
 
-        A tenant loses sandboxes only while their total exceeds LARGE. The candidates are the
-        pulling tenant `uid`, and the tenants that store more than `uid` will after adding
-        `incoming`.
+        Sandboxes are taken from `uid` itself, and from tenants that use more space than `uid` will
+        use once the `incoming` data is stored. A tenant loses sandboxes only while their total size
+        exceeds LARGE. Returns [] if that cannot free enough space.
         """
         chosen = []
         for each in self._heaviest_first(self.surplus):
@@ -165,7 +173,7 @@ class Ledger:
         return chosen if needed <= 0 else []
 
     def _is_large(self, uid: int) -> bool:
-        """Return whether a tenant's remaining completed sandboxes exceed LARGE."""
+        """Return whether the sandboxes of a tenant's ended tasks fill over LARGE of the disk."""
         return self._loads[uid] - self._excess[uid] - self._kept[uid] > LARGE
 
     def _evictable(self) -> list[Holding]:
@@ -178,7 +186,10 @@ class Ledger:
         return found
 
     def _heaviest_first(self, holdings: list[Holding]) -> Iterator[Holding]:
-        """Yield `holdings`, each time from the tenant with the most unallocated disk usage."""
+        """Yield `holdings`, always from the tenant whose unallocated disk usage is now highest.
+
+        The ranking is rechecked before each item, because the caller updates the usage as it goes.
+        """
         queues: dict[int, deque[Holding]] = defaultdict(deque)
         for each in holdings:
             queues[each.uid].append(each)

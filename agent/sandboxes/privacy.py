@@ -12,7 +12,8 @@ from agent.os_level import sandbox
 from agent.volumes import named, store
 from mesos_py.errors import InvalidValue
 
-# For each directory, how many levels of subdirectories lie between it and the sandboxes or volumes.
+# The directories to make unlistable, each with the number of subdirectory levels to include.
+# Sandboxes and volumes lie below those levels.
 _PARENT_LEVELS: Final = {
     ".": 0,
     # The six levels are AGENT/frameworks/FRAMEWORK/executors/EXECUTOR/runs.
@@ -26,10 +27,10 @@ _PARENT_LEVELS: Final = {
 
 
 def hide_ids(work_dir: str) -> None:
-    """Make the parents of sandboxes and volumes searchable but not listable by other users.
+    """Stop other users from listing the parent directories of sandboxes and volumes.
 
-    Parents that are created later inherit this mode (see `sandbox.parent_mode`). Raises
-    InvalidValue.
+    Other users can still enter them. Parent directories that are created later inherit this mode
+    (see `sandbox.parent_mode`). Raises InvalidValue.
     """
     try:
         # Also hide the records of removed sandboxes, which contain framework and task IDs.
@@ -47,7 +48,7 @@ def hide_ids(work_dir: str) -> None:
 
 def _hide(fd: int, levels: int) -> None:
     mode = stat.S_IMODE(os.fstat(fd).st_mode)
-    # Subdirectories are hidden before their parent, so an already hidden directory can be skipped.
+    # A directory's mode is changed last, so if it is already unlistable, so are its subdirectories.
     if not mode & sandbox.LISTABLE:
         return
     if levels:

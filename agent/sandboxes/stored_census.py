@@ -39,7 +39,10 @@ class _Measurement:
 
 
 class StoredCensus:
-    """Image and volume measurements, which continue in the background after a timeout."""
+    """Measures the disk usage of images and volumes.
+
+    A measurement continues in the background if the caller stops waiting for it.
+    """
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = Path(work_dir)
@@ -49,9 +52,10 @@ class StoredCensus:
     def shares(
         self, stored: Iterable[Stored], uid_of: Callable[[str], int], patience_s: float | None
     ) -> tuple[list[Share], bool]:
-        """Return each tenant's part of `stored`, and whether all sizes are up to date.
+        """Measure the `stored` directories, and divide each size among the directory's tenants.
 
-        Directories outside the work directory's file system are ignored.
+        Also returns whether all measurements have finished. Directories outside the work
+        directory's file system are ignored.
         """
         device, owners = self._work_dir.stat().st_dev, {}
         for each in stored:

@@ -22,8 +22,8 @@ from agent.templates.rendering import render_all
 
 MAX_CPU_S: Final = 1
 MAX_MEMORY_BYTES: Final = 256 * 1024 * 1024
-# The worker's UID. Debian reserves it, so no task should share the UID and be able to signal the
-# worker.
+# The UID that the worker runs as. Debian reserves this UID, so no task should use it. A task with
+# the same UID could signal the worker.
 _UID: Final = 65533
 # Modules that Jinja and error messages import lazily. They must be imported before the worker loses
 # access to files.

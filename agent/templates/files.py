@@ -61,8 +61,8 @@ def _open(path: Path) -> int:
     try:
         return os.open(path, flags)
     except PermissionError:
-        # The file is read-only, which stops an agent that is not root. That agent owns the file, so
-        # it can add write permission temporarily.
+        # A non-root agent cannot open the read-only file for writing. The agent owns the file, so
+        # make it writable temporarily.
         mode = path.stat().st_mode
         path.chmod(mode | stat.S_IWUSR)
         try:

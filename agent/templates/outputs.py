@@ -36,7 +36,7 @@ class Outputs:
     """The rendered files and variables of one container. Methods block, and raise OSError.
 
     Attributes:
-        owed: The positions of the templates whose signal is still to be sent.
+        owed: The indexes of changed templates whose `on_change` signal has not been sent yet.
     """
 
     def __init__(self, work_dir: str, task: Task) -> None:
@@ -108,7 +108,11 @@ class Outputs:
         return problem
 
     def send_signals(self, send: Callable[[str, str], bool]) -> str:
-        """Call `send(signal, sidecar)` once per pending signal. Return an error message, or ""."""
+        """Send the signals for changed templates, and return an error message or "".
+
+        `send(signal, sidecar)` is called once for each distinct pair, and returns whether the
+        signal was delivered.
+        """
         problem, sent = "", dict[tuple[str, str], bool]()
         for position in sorted(self.owed):
             template = self._templates[position]

@@ -89,10 +89,13 @@ class Workers:
     async def render(
         self, user: str, texts: Sequence[str], values: Mapping[str, object]
     ) -> list[Rendered]:
-        """Render the templates of one task. Cancel a call only if `close` is called next."""
+        """Render the templates of one task.
+
+        Do not cancel a call, unless the workers are about to be shut down with `close`.
+        """
         key = hash((user, *texts))
-        # Let only one instance of each job queue for the worker, so that a large job does not hold
-        # up the user's other jobs.
+        # Instances of one job have the same `key`. Queue them for the worker one at a time, so that
+        # a large job does not delay the user's other jobs.
         async with self._turns.setdefault(key, asyncio.Lock()):
             worker = self._workers.setdefault((user, key in self._slow), _Worker())
             try:
@@ -107,6 +110,6 @@ class Workers:
         return [Rendered(*each) for each in results]
 
     async def close(self, keep: Container[str] = ()) -> None:
-        """End the workers of all users but those in `keep`."""
+        """Stop the worker processes of every user who is not in `keep`."""
         unused = [self._workers.pop(key) for key in list(self._workers) if key[0] not in keep]
         await asyncio.gather(*(each.close() for each in unused))

@@ -41,7 +41,10 @@ class VolumeLinks:
             link_volume(directory.fd, path, target, directory.uid, directory.gid, field=PATH_FIELD)
 
     def link_all(self, spec: ContainerSpec, directory: SandboxDir, *, private: bool) -> None:
-        """Link a new container's volumes of every kind. `private` applies to named volumes."""
+        """Link all of a new container's volumes into its sandbox.
+
+        `private` affects only named volumes; see `link_named_volumes`.
+        """
         # Persistent volumes go first, because other volumes may be inside them.
         self.link(spec.volumes, directory)
         if (info := spec.container) is not None:

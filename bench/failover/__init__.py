@@ -17,7 +17,8 @@ from bench.stats import Spread, mean_text
 
 SIZES: Final = (200, 1_000, 4_000)
 TLS_SIZES: Final = (4_000, 10_000)
-# The recovery time targets by (TLS, number of agents). Other sizes use the published 8 s.
+# The target recovery times, by (whether TLS is on, number of agents). The target for other
+# configurations is PUBLISHED_S.
 TARGETS_S: Final = {(False, 4_000): 3.0, (True, 4_000): 4.0, (True, 10_000): 10.0}
 PUBLISHED_S: Final = 8.0
 QUICK: Final = Load(agents=20, frameworks=4, roles=2, rounds=1, rest_s=0.2)

@@ -54,7 +54,8 @@ class FailoverWorld(World):
     # agents.
     lost_agents: set[str] = field(default_factory=set)
     lost_tasks: int = 0
-    # The leader that this round kills. Retrying it would only saturate the load generator.
+    # The address of the leader that is killed in this round. Peers wait instead of retrying it,
+    # which would only overload the load generator.
     killed: Address | None = None
     attempts: int = 0
     refused: int = 0
@@ -172,8 +173,9 @@ class Link:
         timer.cancel()
 
     async def _connect(self, address: Address, connection: Connection) -> asyncio.Transport:
-        # Do not wait for the connection: on loopback, a refusal is reported immediately. If the
-        # listen queue is full, later writes wait instead.
+        # Connect without waiting for the TCP handshake. This is safe on loopback, where a refused
+        # connection fails immediately. If the server's listen queue is full, the first writes are
+        # delayed.
         client = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         client.setblocking(False)
         client.connect_ex((address.host, address.port))

@@ -117,7 +117,8 @@ class LoadGenerator:
     async def _prepare(self, number: int, links: list[Link]) -> dict[str, Any]:
         """Prepare a failover round, and wait until the cluster is full.
 
-        Except in the `cold_rounds`, every peer first connects to the standby master.
+        Every agent and framework first connects to the standby master, except in the final "cold"
+        rounds, which measure a failover without such connections.
         """
         await self._wait_for("the servers", (self._directory / f"ready-{number}").exists)
         (successor,) = await self._detector.successors()
@@ -182,7 +183,10 @@ class LoadGenerator:
     async def _wait_for(
         self, phase: str, condition: Callable[[], object], count: Callable[[], int] | None = None
     ) -> None:
-        """Wait for `condition`. Progress is measured by `count`, or else by registrations."""
+        """Wait for `condition`.
+
+        `count` returns a number that shows progress. It defaults to the number of registered peers.
+        """
         self._phase, self._count = phase, count or self._registered
         while not condition():  # noqa: ASYNC110 (some conditions are files)
             await asyncio.sleep(POLL_S)

@@ -22,7 +22,7 @@ MAX_LATENCY_S: Final = 1.0
 
 
 class Case(NamedTuple):
-    """One simulated cluster and load. OR-Tools also solves `checks` rounds, for comparison."""
+    """One benchmark case. `checks` is the number of rounds that OR-Tools solves for comparison."""
 
     load: float
     many_sizes: bool
@@ -32,7 +32,7 @@ class Case(NamedTuple):
         return f"{self.load:.0%} load, {'100 sizes' if self.many_sizes else 'one size'}"
 
 
-# The targets for the median and the speed-up apply to this case.
+# The case that must meet the targets for the median round time and the speed-up over OR-Tools.
 HEADLINE: Final = Case(0.9, many_sizes=True, checks=20)
 DUMPED: Final = Case(0.9, many_sizes=False, checks=5)
 CASES: Final = (

@@ -107,7 +107,7 @@ class Driver:
         return solution
 
     def _lost_cpu_s(self) -> float:
-        # Killed tasks exit before the next round, so each is counted once.
+        # A killed task is STOPPING for only one round, so no task is counted twice.
         planner = self.cell.queue.planner
         tasks = planner.tasks
         killed = tasks.state == STOPPING

@@ -17,7 +17,7 @@ RACK_SIZE: Final = 40
 SERVICE_SHARE: Final = 0.12
 MAX_JOB_TASKS: Final = 3000
 ONE_SIZE: Final = (Resources.of(cpus=1, mem=128),)
-# The mean size is one CPU, so that a given load has about as many tasks as with ONE_SIZE.
+# Varied task sizes that average one CPU, so that the number of tasks is similar to ONE_SIZE's.
 MANY_SIZES: Final = tuple(
     Resources.of(cpus=cpus, mem=mem)
     for cpus in (0.2, 0.3, 0.4, 0.5, 0.6, 0.75, 1, 1.25, 2, 3)

@@ -113,7 +113,7 @@ async def _launch(master: str, image: str, task_id: str) -> Launch:
 
 
 def _time(argv: list[str]) -> tuple[float, float]:
-    """Return the milliseconds until the container read the clock, and until `argv` exited."""
+    """Run `argv`, and return the milliseconds until its container started and until it exited."""
     began_s = time.time()
     done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=TIMEOUT_S)
     if done.returncode:

@@ -88,7 +88,7 @@ class Latencies:
     hog_cpus: dict[str, list[float]] = field(default_factory=dict)
 
     def slowdown(self, kind: str) -> float:
-        """Return the percentage by which the hog slows the median run."""
+        """Return the percentage by which the CPU hog increases the median latency."""
         beside, alone = (statistics.median(self.samples[each]) for each in (kind, ALONE))
         return 100 * (beside / alone - 1)
 
@@ -113,7 +113,8 @@ def measure(
             client, port = _start_server(running, root, kind)
             send(port, count)  # warm-up
             sent = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds)) if kind == POSIX else count
-            # Double the CGROUPS runs: they are quick, and their small slowdown needs more samples.
+            # Run the CGROUPS configuration twice as often. Its runs are quick, and its slowdown is
+            # so small that it takes more samples to measure.
             for _ in range({CGROUPS: 2 * runs, POSIX: 1}.get(kind, runs)):
                 if kind == CGROUPS:
                     results.samples.setdefault(ALONE, []).append(send(port, count))
@@ -154,7 +155,7 @@ def _start_server(running: Processes, root: str, kind: str) -> tuple[JobClient, 
 def _job(
     client: JobClient, directory: Path, kind: str, spinning: int
 ) -> Iterator[Callable[[], float]]:
-    """Run a CPU hog, and yield a function that returns its mean CPU use since it fully started."""
+    """Run a CPU hog as a job, and yield a function that returns its mean CPU use after warm-up."""
     name = f"hog-{time.monotonic_ns()}"
     started = directory / name
     command = HOG.format(spinning=spinning, started=started)

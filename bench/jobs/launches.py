@@ -51,7 +51,10 @@ class MesosPy:
 def measure(
     system: MesosPy | Nomad, pids: Path, instances: int, batch: int
 ) -> dict[str, list[float]]:
-    """Return the durations of each step. "first" includes the system's lazy initialization."""
+    """Return the durations in seconds, by the name of the step.
+
+    The step "first" runs the first job, so it includes the scheduler's lazy initialization.
+    """
 
     def timed(
         name: str, kind: str, count: int, script: str, done: Callable[[str], int]

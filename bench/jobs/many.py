@@ -32,7 +32,10 @@ T = TypeVar("T")
 
 
 class ServiceAgent(FailoverAgent):
-    """An agent with ports, whose tasks do not end. A kill is reported as an error."""
+    """An emulated agent that offers ports and runs tasks forever.
+
+    A task kill counts as an error.
+    """
 
     task_s = 1e12
 
@@ -48,7 +51,10 @@ class ServiceAgent(FailoverAgent):
 
 @step
 def measure(running: Processes, jobs: int, watch_s: float) -> dict[str, list[float]]:
-    """Run one agent per job, and watch the cluster for `watch_s` after the failover."""
+    """Measure `jobs` services through a master failover, with one emulated agent per service.
+
+    The cluster is watched for `watch_s` seconds after the failover.
+    """
     masters = ZooKeeperMasters(SESSION_S)
     url = masters.start(running)
     return with_agents(url, jobs, _SLOTS, lambda world: _drive(masters, url, world, jobs, watch_s))

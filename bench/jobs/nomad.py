@@ -1,4 +1,7 @@
-"""A one-node Nomad with the raw_exec driver. Start it only inside `isolation`."""
+"""Run a one-node Nomad cluster with the raw_exec driver.
+
+Start it only in the private namespaces that `isolation()` provides.
+"""
 
 from __future__ import annotations
 

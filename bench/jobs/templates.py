@@ -41,9 +41,10 @@ while :; do wait; done
 
 
 class Readers:
-    """A cluster of real agents whose services render one backend job's endpoints in a template.
+    """A cluster of real agents that runs one backend service and `jobs` reader services.
 
-    There are `jobs` such services, with `tasks` tasks in total.
+    The readers have `tasks` tasks in total. Each task has a template that lists the backend's
+    endpoints.
     """
 
     def __init__(self, running: Processes, agents: int, tasks: int, jobs: int) -> None:

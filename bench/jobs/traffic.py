@@ -1,4 +1,4 @@
-"""Requests through HAProxy during an update, a rollback and a failover in mid-update."""
+"""Send requests through HAProxy during an update, a rollback, and a master failover mid-update."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ def measures(outcome: Outcome, baseline: Outcome) -> dict[str, float]:
 
 def _trends(medians: Mapping[tuple[str, str, str], float]) -> dict[str, bool]:
     def gain(cell: str, policy: str) -> float:
-        """Return the job time that a policy saves, relative to max-parallelism."""
+        """Return the job time that a policy saves, as a fraction of what max-parallelism saves."""
         base_s, best_s = (medians[cell, each, _MEAN] for each in POLICIES[:2])
         return (base_s - medians[cell, policy, _MEAN]) / (base_s - best_s)
 

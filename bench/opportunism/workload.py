@@ -1,4 +1,4 @@
-"""The cells and jobs of the opportunistic MapReduce experiment."""
+"""The simulated clusters and jobs of the opportunistic MapReduce experiment."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Final
 
 from master.simulator import experiment, workload
 
-# Common worker counts from section 6 of the Omega paper. The paper's fourth value, 1,000, is too
-# large for these cells.
+# The numbers of workers that a job may request, from section 6 of the Omega paper. The paper also
+# lists 1,000, which is too large for the simulated clusters.
 REQUESTS: Final = (5, 11, 200)
 # The paper says that a fifth of all jobs are MapReduce jobs.
 OTHERS_PER_JOB: Final = 4
-# The log-normal parameters (mu, sigma) of a job's map tasks per requested slot. They match the
-# paper's speed-ups: 60% of the values exceed 1, and the 80th percentile is 3.5.
+# The number of map tasks per requested slot is log-normal with this (mu, sigma). The values are
+# chosen to match the paper's speed-ups: 60% exceed 1, and the 80th percentile is 3.5.
 WAVES: Final = (0.29, 1.14)
 MAPS_PER_REDUCE: Final = 10
 TASK_S: Final = (30.0, 90.0)

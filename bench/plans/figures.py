@@ -39,8 +39,8 @@ def run(quick: bool) -> Result:
         for phase, (end_s, wanted) in enumerate(zip(ends_s, expected[name], strict=True), 1):
             for load, got, slots in zip(each.loads, each.at(end_s), wanted, strict=True):
                 rows += _rows(f"{name}, phase {phase}, {load}", got, slots)
-                # Do not hold the "M2 flat" baseline to the target. Its `drf` allocator offers whole
-                # agents, so its shares are coarse.
+                # Exclude the "M2 flat" baseline from the pass/fail result. It uses the `drf`
+                # allocator, which offers whole agents and so cannot match the shares exactly.
                 if name != "M2 flat":
                     worst = max(worst, abs(got - slots))
         details[name] = {"times_s": each.times_s, "held": each.held, "ends_s": ends_s}

@@ -113,7 +113,10 @@ def _rows(workload: Workload, traces: Traces) -> list[Row]:
 
 
 def _simulated_rows(workload: Workload) -> list[Row]:
-    """Simulate the scenarios, including the default grace period, which the real runs omit."""
+    """Simulate each scenario without preemption, with the default grace period, and with none.
+
+    The runs on a real cluster do not cover the default grace period.
+    """
     graces_s = {"without": None, "default grace": Options().revocation_grace_s, "no grace": 0.0}
     rows = []
     for scenario in ARRIVAL_S:

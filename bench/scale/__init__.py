@@ -48,7 +48,10 @@ QUICK: Final = Load(
 
 @dataclass(frozen=True)
 class Options:
-    """Command-line options; see `apache_mesos.mesos_master` for `peer`."""
+    """The benchmark's command-line options.
+
+    `peer` is a script that starts Apache Mesos; see `apache_mesos.mesos_master`.
+    """
 
     sizes: Sequence[int] = SIZES
     front: str = "lean"

@@ -129,9 +129,9 @@ class LoadGenerator:
                 for number in range(first, min(first + load.together, load.agents)):
                     SleepAgent(world, number, load.slots, wheel).register(connection)
 
-        # The master starts its front-end processes once it has FIRST_AGENTS agents. Real agents
-        # count as soon as they connect, but emulated agents that share a connection count only once
-        # registered. Register that many before connecting the others.
+        # Register FIRST_AGENTS agents before connecting the rest, so that the master starts its
+        # front-end processes in time. The master counts a real agent when it connects, but counts
+        # emulated agents that share a connection only when they register.
         if load.together > 1 and load.agents > FIRST_AGENTS:
             await connect_agents(islice(firsts, math.ceil(FIRST_AGENTS / load.together)))
             await self._until(
@@ -257,7 +257,7 @@ class MesosLoadGenerator(LoadGenerator):
         return link
 
     async def _metrics(self) -> dict[str, float]:
-        # Mesos has no equivalent of the allocation cycle totals.
+        # Apache Mesos has no metrics that correspond to the totals of mesos-py's allocation cycles.
         return {}
 
 

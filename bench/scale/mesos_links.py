@@ -34,7 +34,7 @@ _AGENT_FEATURES: Final = Field(2).of(b"1.11.0") + b"".join(
 
 
 class _Link(Connection):
-    """A `Connection` to Apache Mesos. Like its base class, it writes once per loop iteration."""
+    """A `Connection` to Apache Mesos that batches its writes once per event loop iteration."""
 
     def __init__(self, master: Address, world: World) -> None:
         super().__init__(str(master))
@@ -144,7 +144,10 @@ class AgentLink(_Link):
 
 
 class SchedulerLink(_Link):
-    """One framework's subscription and pipelined calls on the v1 HTTP API, in protobuf."""
+    """One framework's connections to the v1 HTTP API: an event stream, and pipelined calls.
+
+    Messages are encoded as protobuf.
+    """
 
     _framework_id = ""
     _stream_header = b""

@@ -32,7 +32,8 @@ MAX_IDLE: Final = 0.05
 AGENTS: Final = 32
 AGENT: Final = "cpus:64;mem:524288;gpus:8"
 HOURS: Final = 48
-# The sizes and durations are those that the Gavel scheduler derives from Microsoft's Philly trace.
+# The probability of each job size in GPUs, and the fraction of jobs that are long. Sizes and
+# durations follow the Gavel scheduler's model of Microsoft's Philly trace.
 _SIZES: Final = {1: 0.70, 2: 0.10, 4: 0.15, 8: 0.05}
 _LONG_SHARE: Final = 0.2
 # This arrival rate demands 120% of the GPUs' capacity, so that a queue forms.

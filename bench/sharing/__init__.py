@@ -73,10 +73,11 @@ def run(quick: bool) -> Result:
 
 
 def _measure_real(scale: Scale, seeds: int) -> tuple[list[Comparison], dict[str, list[float]]]:
-    """Return the comparison for each seed, and the host's CPU utilization by mode.
+    """Compare static partitions with a shared cluster, using real processes.
 
-    Only the Facebook mix has random arrivals, so the other workloads always use seed 0. Their
-    static partitions therefore need to run only once.
+    Returns one comparison per seed, and the host's CPU utilization in the "static" and "shared"
+    runs. The seed varies only the Facebook workload, which alone has random arrivals. The other
+    workloads therefore run on their static partitions only once.
     """
     first = generate(scale, 0)
     mixes = [generate(scale, seed)[NAMES.index(FACEBOOK)] for seed in range(seeds)]

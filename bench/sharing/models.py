@@ -225,7 +225,10 @@ class ExecutorModel(Model):
         self._dispatch()
 
     def _hand_back(self) -> None:
-        """Release each revoked executor if it is idle, or else an idle executor on its agent."""
+        """Release each revoked executor that is idle.
+
+        If a revoked executor is busy, release another idle executor on the same agent instead.
+        """
         for executor, agent_id in list(self._leaving.items()) if self._idle else ():
             spare = (
                 each

@@ -37,7 +37,10 @@ class Run:
             self.shares[resource][name].append(round(shares[resource].get(name, 0.0), 4))
 
     def with_workload(self, name: str, other: Run) -> Run:
-        """Return a copy of this statically partitioned run, with workload `name` from `other`."""
+        """Return a copy of this run in which the results of workload `name` come from `other`.
+
+        This is for statically partitioned runs, where each workload has its own partition.
+        """
         combined = Run.empty()
         combined.jobs.update({**self.jobs, name: other.jobs[name]})
         for at_s in sorted({*self.times_s, *other.times_s}):

@@ -78,7 +78,7 @@ class GangRequest:
         return min(self._room_in(resources), self.max_per_agent)
 
     def _room_in(self, resources: Resources) -> int:
-        """Return how many slots fit in an agent's `resources`, even if the gang needs fewer."""
+        """Return how many slots fit in an agent's `resources`. This may exceed the gang's size."""
         amounts = usable(resources).scalars
         fit = min(amounts.get(name, 0) // milli for name, milli in self.each.scalars.items())
         return min(fit, self.max_per_agent) if self.max_per_agent < self.slots else fit
@@ -91,9 +91,9 @@ class GangRequest:
     ) -> dict[str, int] | None:
         """Return the slots to place on each agent, or None if the gang does not fit.
 
-        The agents in `last_resort` get only the slots that fit nowhere else. `values` has the
-        agents' values of the attribute `same`. Agents are grouped by that value, and the gang goes
-        to the group that it fits most tightly.
+        The agents in `last_resort` get only the slots that fit nowhere else. `values` maps each
+        agent to its value of the attribute that `self.same` names, such as its rack. Agents are
+        grouped by that value, and the gang goes to the group that it fits most tightly.
         """
         fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
         if self.same:
@@ -207,9 +207,9 @@ class Gang:
     def complete(self, *, last_resort: bool = True) -> tuple[AgentSlots, ...] | None:
         """Return the slots to place on each agent, or None if the gang does not fit yet.
 
-        `pack` uses as few of the offered agents as possible and `spread` as many. The caller
-        declines held offers that the result does not use. If `last_resort` is false, placements on
-        machines that are due for maintenance are rejected.
+        `pack` placement uses as few of the offered agents as possible, and `spread` placement uses
+        as many as possible. The caller declines held offers that the result does not use. If
+        `last_resort` is false, placements on machines that are due for maintenance are rejected.
         """
         due = {offer.agent_id for offer in self._held.values() if offer.last_resort}
         values = {offer.agent_id: offer.value for offer in self._held.values()}

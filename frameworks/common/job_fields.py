@@ -37,7 +37,7 @@ def command(where: str, value: object) -> str | tuple[str, ...]:
 
 
 def resources(job: Mapping[str, Any]) -> Resources:
-    """Read the scalar resources of each task from a job's table."""
+    """Parse the per-task scalar resources, such as CPUs and memory, from a job definition."""
     scalars = {}
     for key, default in AMOUNTS.items():
         value = job.get(key, default)

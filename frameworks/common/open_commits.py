@@ -27,7 +27,7 @@ class OpenCommits:
     """The transactions for which the master has not yet sent a final result."""
 
     def __init__(self, prefix: str, limit: int) -> None:
-        """Allow `limit` commits at once. `prefix` must make the transaction IDs unique."""
+        """Allow up to `limit` pending transactions. Their IDs start with the unique `prefix`."""
         self._prefix = prefix
         self._limit = limit
         self._count = 0
@@ -54,7 +54,10 @@ class OpenCommits:
         self._open[message.transaction_id] = OpenCommit(message.job, task_ids, claimed)
 
     def settle(self, result: CommitResult) -> OpenCommit | None:
-        """Stop tracking and return the commit for `result`. Return None if pending or unknown."""
+        """Remove and return the commit that `result` answers.
+
+        Returns None if the result is PENDING or the transaction is unknown.
+        """
         if result.outcome == CommitResult.PENDING:
             return None
         return self._open.pop(result.transaction_id, None)

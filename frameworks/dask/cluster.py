@@ -60,7 +60,7 @@ def _close_streams_on_cancel(listener: object) -> None:
 
 
 def _task_of(state: WorkerState) -> str:
-    """Return the name of the mesos-py task that runs a worker, given several workers per task."""
+    """Return the name of the mesos-py task that runs a worker named TASK-INDEX."""
     return str(state.name).rpartition("-")[0]
 
 
@@ -252,7 +252,10 @@ class MesosCluster(SpecCluster):
 
     @property
     def workers(self) -> dict[str, WorkerView]:
-        """The launched tasks that are not retiring, by ID, with `name`, `host` and `state`."""
+        """The cluster's launched tasks by ID, except those that are shutting down.
+
+        Each value has the attributes `name`, `host` and `state`.
+        """
         launched = () if self.status == Status.closed else self._pool.view.workers
         tasks = {each.name: each for each in launched if each.state != "retiring"}
         # Take each worker's state from the Dask scheduler, which is more current than the worker
@@ -273,9 +276,10 @@ class MesosCluster(SpecCluster):
         *,
         jobs: int = 0,
     ) -> Awaitable[None] | None:
-        """Keep `n` workers or `jobs` tasks running, or enough for a total of `memory` or `cores`.
+        """Set the size of the cluster.
 
-        If several arguments are given, the largest applies, rounded up to whole tasks. Surplus
+        Give the size as `n` workers, `jobs` mesos-py tasks, total `memory` or total `cores`. If
+        several are given, the largest applies. The size is rounded up to whole tasks. Surplus
         workers move their data to the others first. Lost workers are replaced.
         """
         n = n or 0
@@ -302,9 +306,10 @@ class MesosCluster(SpecCluster):
             own = set(self._sizing.worker_names(task.name))
             if task.name in names:
                 names = names - {task.name} | own
-            # Do not retire a task just because `Adaptive` names one unconnected worker, since the
-            # task's other workers may be needed. Do not retire starting tasks by name either:
-            # lowering the target lets the worker pool drop unlaunched tasks first.
+            # Retire a task if one of its connected workers is named, or if all its workers are
+            # named and it has started. `Adaptive` can name an unconnected worker of a task that is
+            # still needed. Such names only lower the target, so that the pool can drop unlaunched
+            # tasks first.
             if own & running or (own <= names and task.state != "starting"):
                 names -= own
                 retire.add(task.name)
@@ -463,7 +468,7 @@ class MesosCluster(SpecCluster):
         self._pool.scale(self._target)
 
     def _registered(self, tasks: Iterable[str]) -> dict[str, bool]:
-        """Return whether each task has work or data, omitting tasks with unconnected workers."""
+        """Map each task whose workers are all connected to whether it has any work or data."""
         complete = {}
         for task in tasks:
             # Look up workers by name, because iterating over the Dask scheduler's dictionaries from
@@ -475,8 +480,8 @@ class MesosCluster(SpecCluster):
         return complete
 
     def _observe(self, *started: str) -> None:
-        # Report only tasks whose workers have all connected, so that the worker pool replaces a
-        # task that keeps missing a worker.
+        # Report a task as registered only if all of its Dask workers are connected. The worker pool
+        # then replaces a task if one of its workers stays disconnected.
         complete = self._registered(task.name for task in self._pool.view.workers)
         self._pool.observe(dict.fromkeys(started, True) | complete)
         workers = self.scheduler.workers.values()
@@ -503,7 +508,8 @@ class MesosCluster(SpecCluster):
             self._advice.out_of_memory(msg["worker"], reason)
         elif topic == worker.UNREADABLE_TOPIC:
             name = msg["name"]
-            # Record that the worker connected, or its quick exit would count as a failed start.
+            # The worker is about to exit. Record that it did connect, so that the exit is not
+            # counted as a failure to start.
             self._observe(name if self._sizing.processes == 1 else name.rpartition("-")[0])
             self._advice.cannot_unpickle(name, msg["cause"])
         elif topic == worker.SHADOWED_TOPIC:

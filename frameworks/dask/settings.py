@@ -107,7 +107,10 @@ def choose_security(security: Security | bool | None, cluster_is_secure: bool) -
 def scheduler_settings(
     options: Mapping[str, Any], host: str | None, security: Security, *, private: bool
 ) -> dict[str, Any]:
-    """Return the Dask scheduler's arguments, with no default for the host. Raises InvalidValue."""
+    """Build the keyword arguments for Dask's `Scheduler`. Raises InvalidValue.
+
+    If no host is given, "host" is None and the caller must choose one.
+    """
     known = _parameters(Scheduler)
     for name, value in options.items():
         field = f"scheduler_options[{name!r}]"
@@ -155,8 +158,8 @@ def worker_settings(
         text = f"does not divide {cpus} CPUs evenly, so each task runs only {threads} threads"
         warnings.warn(f"processes={sizing.processes} {text}", stacklevel=3)
     nanny = {"nthreads": sizing.worker_threads, "memory_limit": sizing.worker_bytes, **options}
-    # Merge the `config` option here. Dask's `Nanny` would replace whole sections, and would apply
-    # the option to its worker but not to itself.
+    # Merge the `config` option into dask.config instead of passing it to `Nanny`. `Nanny` would
+    # overwrite whole sections of the config, and only for its worker process.
     config = _worker_config(nanny.pop("config", None) or {}, {**env, **(nanny.get("env") or {})})
     if assigned := sizing.worker_resources:
         # The nanny's `resources` argument overrides dask.config, so include the configured
@@ -206,7 +209,8 @@ def _worker_config(extra: Mapping[str, Any], env: Mapping[str, str]) -> dict[str
     expanded: dict[str, Any] = {}
     dask.config.set(copy.deepcopy(extra), config=expanded)
     dask.config.update(config, expanded)
-    # Copy the user's variables, such as OMP_NUM_THREADS, into the config, or the nanny resets them.
+    # Dask's nanny overwrites variables such as OMP_NUM_THREADS with values from the config, so put
+    # the user's values there.
     for section in _NANNY_ENVIRONMENTS:
         for name in env.keys() & dask.config.get(section).keys():
             dask.config.set({f"{section}.{name}": env[name]}, config=config)

@@ -1,4 +1,4 @@
-"""The size of a mesos-py task in a Dask cluster, and its division into worker processes."""
+"""Compute the resources of each mesos-py task, and divide them among its Dask workers."""
 
 from __future__ import annotations
 

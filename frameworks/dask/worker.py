@@ -38,7 +38,8 @@ def _create_worker(class_name: str, sandbox: str, /, **options: Any) -> object:
     """Prepare the process that a nanny has spawned, and create its worker."""
     from distributed.utils import import_term
 
-    # Leave the task's process group, so that SIGTERM reaches only the nannies.
+    # Leave the task's process group, so that SIGTERM reaches only the Dask nanny that manages this
+    # worker.
     os.setpgid(0, 0)
     shadowed = shadowed_modules(Path(sandbox))
     # The worker's own imports are done, so the user's modules can now precede installed modules.
@@ -76,7 +77,8 @@ def _report_import_problems(worker: Any, shadowed: list[str]) -> None:
         except CommClosedError:
             raise
         except Exception as error:
-            # Report the cause now, because the scheduler fails the task when the stream closes.
+            # Report the cause before re-raising. The error closes the connection, and the Dask
+            # scheduler then fails the task.
             cause = shortened(f"{type(error).__name__}: {error}")
             await report(UNREADABLE_TOPIC, name=worker.name, cause=cause)
             raise

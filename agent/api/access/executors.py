@@ -82,8 +82,8 @@ class ExecutorAuth:
     def precheck(self, token: str, peer: str, uid: int | None = None) -> bool:
         """Authenticate an executor's request as far as possible before its body is read.
 
-        Returns False if the peer has no valid credentials but may be an executor that needs no
-        token. Raises Unauthenticated if every call from this peer would be rejected.
+        Returns True if the peer has credentials or none are required. Returns False if the peer has
+        none but may be an executor that is exempt from tokens. Otherwise, raises Unauthenticated.
         """
         if not self._required or uid is not None or self.bearer(token) is not None:
             return True

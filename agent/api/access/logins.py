@@ -59,9 +59,10 @@ class Logins:
 
     @contextlib.contextmanager
     def http(self, request: web.Request, needed: Access) -> Iterator[Caller]:
-        """Admit an HTTP request to a route that also accepts credentials unknown to `Guard`.
+        """Authorize an HTTP request, and yield its caller.
 
-        The connection is closed if the caller loses its rights. Raises as `access.admit` does.
+        Use this for routes that also accept credentials that `Guard` does not know. The connection
+        is closed if the caller loses its permissions. Raises the same errors as `access.admit`.
         """
         caller = access.admit(self.guard, request, needed)
         untrack = self.guard.track(caller, lambda _: cutter(request)(), caller.recheck)
@@ -93,8 +94,9 @@ class Logins:
     def identify(self, context: Context) -> tuple[Caller, Caller]:
         """Return (caller, peer) for a gRPC call. Raises Unauthenticated.
 
-        `peer` is the identity that `Guard` determined. `caller` is the same identity, unless the
-        call carries the bearer token of the master or of an executor.
+        `peer` is the result of ordinary authentication by `Guard`. If the call carries the bearer
+        token of the master or of an executor, `caller` is the token's owner. Otherwise it is
+        `peer`.
         """
         token, policy = bearer_token(grpc_authorization(context)), self.guard.policy
         caller: Caller | None = None

@@ -43,8 +43,8 @@ class SandboxDenied(Exception):
     def __init__(self, user: str) -> None:
         super().__init__(user)
         self.user = user
-        # The error that a missing sandbox would give, used to hide that the sandbox exists. Set
-        # only if access to the whole sandbox is denied.
+        # A "not found" error to report instead if the caller must not learn that the sandbox
+        # exists. It is set only if access to the whole sandbox is denied.
         self.unknown: NotFound | None = None
 
 
@@ -68,7 +68,7 @@ def may_read(caller: Caller, only_users: Collection[str] = ()) -> MayRead:
 def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
     """Convert SandboxDenied to Forbidden, or to NotFound if the caller may not view the tasks.
 
-    `rule` is reported as the reason if the ACLs themselves allow the access.
+    If an ACL denies the access, that ACL is reported as the reason. Otherwise `rule` is reported.
     """
     try:
         yield
@@ -77,8 +77,8 @@ def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
         allowed, acl = caller.policy.authorizer.decide(
             caller.principal, Action.ACCESS_SANDBOXES, denied.user
         )
-        # A caller that the ACLs allow may be the master, relaying for a client with fewer
-        # permissions. In that case, the error must not reveal the sandbox's user.
+        # If the ACLs allow the caller, the caller may be the master relaying a request for a less
+        # privileged client. Do not reveal the sandbox's user in that case.
         error = caller.denied(
             Action.ACCESS_SANDBOXES,
             denied.user,

@@ -30,8 +30,9 @@ from mesos_py.v1 import executor_pb2
 log = logs.get("agent.executors")
 
 PATH: Final = "/api/v1/executor"
-# The maximum request size without a token. Executors that started before the agent had its token
-# key have no token, and their SUBSCRIBE call must fit all their unacknowledged tasks.
+# The maximum size of a request that has no token. Executors have no token if they started before
+# the agent began to issue tokens. The limit must fit their SUBSCRIBE call, which lists all
+# unacknowledged tasks.
 _UNPROVEN_BODY_BYTES: Final = 1024 * 1024
 
 Call = executor_pb2.Call

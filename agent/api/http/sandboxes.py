@@ -259,9 +259,9 @@ class SandboxFiles:
         try:
             run, directory = self._open_sandbox(location)
         except _Gone:
-            # Report a removed sandbox as unknown to a caller with limited access. The sandbox's
-            # user is no longer known, so access cannot be checked, and anyone can guess the path of
-            # the latest run.
+            # The owner of a removed sandbox is unknown, so access cannot be checked. Anyone can
+            # guess the path of a `latest` run, so do not reveal to a restricted caller that the
+            # sandbox existed.
             if allowed is not None and location.run == LATEST:
                 raise _unknown(location) from None
             raise

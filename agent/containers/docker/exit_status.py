@@ -24,7 +24,7 @@ class ContainerState:
     # IP addresses on Docker networks.
     addresses: tuple[str, ...]
     tty: bool = False
-    # The image's STOPSIGNAL as written, and whether dockerd has added an init process.
+    # The image's STOPSIGNAL, not yet parsed, and whether dockerd has added an init process.
     stop_signal: str = ""
     has_init: bool = False
 

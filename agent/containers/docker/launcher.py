@@ -387,8 +387,8 @@ class DockerLauncher:
             return
         if state is None or state.is_new:
             await self._remove(container)
-            # The log files are created after the task's URIs are fetched. If the logs exist, the
-            # container may already have run and been removed.
+            # Check whether the container could have run. Its log files are created before the
+            # container itself, so if they exist, the container may have run and been removed.
             stdout = Path(self._work_dir, *saved.sandbox, STDOUT)
             logs_exist = await asyncio.to_thread(os.path.lexists, stdout)
             self._failed(container, NOT_CREATED if logs_exist else RESTARTED)

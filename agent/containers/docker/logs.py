@@ -124,7 +124,7 @@ class Position:
     # distinguish a replay from a clock that was set back.
     recent: OrderedDict[str, None] = field(default_factory=OrderedDict)
     replaying: bool = False
-    # The latest entry, if it is a complete line.
+    # The latest log entry if it ended with a newline, or else b"". Used to detect a resent entry.
     last_line: bytes = b""
     # Whether two lines have had the same timestamp.
     coarse_clock: bool = False

@@ -68,7 +68,7 @@ def make_volumes(files: ImageFiles, user: Identity, paths: tuple[str, ...]) -> N
     if len(paths) > MAX_VOLUMES:
         raise InvalidValue("image VOLUME", len(paths), f"must have at most {MAX_VOLUMES} entries")
     for path in map(normalize_path, paths):
-        # Ignore a VOLUME that names a file, over which the image expects a file to be mounted.
+        # Skip a VOLUME whose path is a file. An image may declare a file as a mount point.
         with contextlib.suppress(NotADirectoryError):
             files.make_directory(path, user)
             if user.uid and not files.is_writable(path, user):

@@ -44,7 +44,7 @@ class Bind:
 
 @dataclass(frozen=True)
 class Binds:
-    """The agent's rules for volumes. `host_paths` are the prefixes that tasks may mount."""
+    """Turns volumes into bind mounts. `host_paths` are the path prefixes that tasks may mount."""
 
     work_dir: str
     host_paths: Sequence[Path]
@@ -77,7 +77,8 @@ class Binds:
             *(Path(target).parent for target in found),
         ):
             if path.is_relative_to(SANDBOX):
-                with contextlib.suppress(InvalidValue):  # runc resolves links itself
+                # A path through a symlink is rejected here, and is left for runc to resolve.
+                with contextlib.suppress(InvalidValue):
                     _sandbox_path(SandboxPath("", path.relative_to(SANDBOX).parts), user, owned)
         return found
 
@@ -104,8 +105,8 @@ class Binds:
         path = Path(
             create_named_volume(source, self.work_dir, (user.uid, user.gid), private=private)
         )
-        # Check the owner explicitly. The directory's mode does not stop runc, which creates mount
-        # points and enters directories as root.
+        # File permissions do not keep another user out of the volume, because runc creates mount
+        # points and enters directories as root. Check the owner explicitly.
         if private and user.uid not in (0, path.stat().st_uid):
             field = f"{source.where}.source.docker_volume.name"
             raise InvalidValue(field, source.name, "belongs to another user")

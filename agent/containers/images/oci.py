@@ -29,7 +29,7 @@ _MIN_SHM_MB: Final = 64
 # A shell prefix that kills background processes on exit. Otherwise, `runc exec` would wait for them
 # to close their output.
 _EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
-# Docker's defaults without MKNOD, so that a container has only the device nodes that it was given.
+# Docker's default capabilities, except CAP_MKNOD, so that a container cannot create device nodes.
 CAPABILITIES: Final = [
     f"CAP_{name}"
     for name in (
@@ -43,7 +43,8 @@ _MASKED: Final = [
     *("/proc/asound", "/proc/interrupts", "/proc/timer_stats"),
 ]
 _READ_ONLY: Final = [f"/proc/{name}" for name in ("bus", "fs", "irq", "sys", "sysrq-trigger")]
-# Python lacks RLIMIT_LOCKS, and runc lacks the alias RLIMIT_OFILE.
+# Maps rlimit numbers to the names that runc expects. Python has no constant for RLIMIT_LOCKS, and
+# runc does not know the alias RLIMIT_OFILE.
 RLIMITS: Final = {10: "RLIMIT_LOCKS"} | {
     number: name
     for name, number in vars(resource).items()
@@ -121,8 +122,8 @@ def exec_process(main: Json, command: NestedSpec, user: Identity | None, directo
         inherited.pop("HOME", None)
         inherited |= {"USER": user.name, "LOGNAME": user.name}
     arguments = [command.executable, *command.argv[1:]]
-    # Add no exit trap for a nested container: its shell must be able to exec the program, so that
-    # signals reach the program.
+    # Add the exit trap to shell commands, but not in a nested container, which has a `directory`. A
+    # trap would keep the shell from exec'ing the program, so signals would not reach the program.
     if arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
         arguments[-1] = _EXIT_TRAP + arguments[-1]
     return {
@@ -148,10 +149,11 @@ def _env(variables: Mapping[str, str]) -> list[str]:
 def configuration(
     spec: ContainerSpec, process: Json, binds: Iterable[tuple[str, str]], host: Host
 ) -> Json:
-    """Build config.json. `binds` are (source, target), and keep their sources' mount flags.
+    """Build the container's OCI config.json.
 
-    The network namespace and the cgroups are not configured, because the container inherits them
-    from the runc process.
+    `binds` lists (source, target) pairs. Each bind mount keeps the mount flags of its source. The
+    network namespace and the cgroups are not configured, because the container inherits them from
+    the runc process.
     """
     shm_mb = max(_MIN_SHM_MB, int(spec.resources().scalar("mem")))
     mounts = [

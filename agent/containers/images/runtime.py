@@ -65,11 +65,11 @@ class _Container:
     bundles: dict[str, Bundle] = field(default_factory=dict)
     preparing: asyncio.Task[Prepared] | None = None
     pulled: bool = False
-    # Open mount namespaces, which keep each bundle's mounts alive until runc or the supervisor
-    # takes over.
+    # An open file for each bundle's mount namespace. The file keeps the namespace alive until runc
+    # or the supervisor holds its own reference.
     namespaces: dict[str, io.FileIO] = field(default_factory=dict)
-    # The callback that reports the container's start. Set while runc is running but the container
-    # is not.
+    # The callback that reports the container's start. It is set from the launch of runc until runc
+    # has started the container.
     on_started: Callable[[], None] | None = None
 
     @property
@@ -198,8 +198,8 @@ class ImageRuntime:
     ) -> dict[str, Image]:
         """Return the image of each bundle.
 
-        Each image name is resolved once, so bundles with the same name for their image run the same
-        version.
+        Each image name is resolved only once. If two bundles use the same tag, they therefore get
+        the same version.
         """
         by_reference: dict[str, Image] = {}
         images = {}

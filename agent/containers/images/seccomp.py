@@ -27,7 +27,8 @@ _ACTION: Final = "SCMP_ACT_(ALLOW|ERRNO|KILL|KILL_PROCESS|KILL_THREAD|LOG|TRACE|
 _OPERATOR: Final = "SCMP_CMP_(EQ|GE|GT|LE|LT|MASKED_EQ|NE)"
 _ARCHITECTURE: Final = r"SCMP_ARCH_(X86|X86_64|X32|ARM|AARCH64|(MIPS|PPC|S390|RISCV|LOONGARCH)\w*)"
 
-# Docker denies these calls, whatever the distribution's profile allows.
+# System calls that are denied, as in Docker, even if the distribution's seccomp profile allows
+# them.
 _DENIED: Final = (
     *("unshare", "setns", "pivot_root", "mount", "umount", "umount2", "mount_setattr"),
     *("fsopen", "fsconfig", "fsmount", "fspick", "move_mount", "open_tree", "open_tree_attr"),
@@ -45,12 +46,15 @@ _ALLOWED: Final = (
 )
 # CLONE_NEWNS, and CLONE_NEWCGROUP to CLONE_NEWNET.
 _NAMESPACE_FLAGS: Final = tuple(1 << bit for bit in (17, *range(25, 31)))
-# Portable builds of Python lack these constants.
+# Socket address families. The `socket` module of portable Python builds lacks these constants.
 _AF_ALG, _AF_VSOCK, _AF_MAX = 38, 40, 46
 
 
 def load(given: str) -> Json | None:
-    """Return `linux.seccomp` for `--image-seccomp-profile`. Blocks; raises MesosPyError."""
+    """Load `--image-seccomp-profile` as the `linux.seccomp` section of an OCI config.
+
+    Returns None if seccomp is disabled. Blocks; raises MesosPyError.
+    """
     if given == "none":
         return None
     path, host = SYSTEM_PROFILE if given == "default" else Path(given), os.uname()
@@ -87,8 +91,8 @@ def align_with_docker(profile: Json, machine: str) -> Json:
     ]
     for flag in _NAMESPACE_FLAGS:
         own.append(_rule(("clone",), errno.EPERM) | _where(flags, "MASKED_EQ", flag, flag))
-    # List each address family. A "greater than" rule could be bypassed by setting the high bits of
-    # a denied family, because the kernel ignores those bits.
+    # Add one rule per address family. The kernel ignores the high bits of the argument, so a task
+    # could set those bits to make a denied family pass a "greater than" rule.
     for family in range(_AF_ALG, _AF_MAX):
         error = errno.EPERM if family in (_AF_ALG, _AF_VSOCK) else 0
         own.append(_rule(("socket",), error) | _where(0, "EQ", family))
@@ -157,7 +161,7 @@ def _action(given: Json, key: str, errno_key: str) -> Json:
 
 
 def _conditions(rule: Json, key: str, machine: str, kernel: str) -> list[bool]:
-    """Return whether this host's containers meet each condition of `includes` or `excludes`."""
+    """Evaluate a seccomp rule's `includes` or `excludes`, and return one result per condition."""
     given = _object(key, rule.get(key, {}), "arches caps minKernel")
     met = [each in CAPABILITIES for each in _words(given, "caps")]
     if arches := _words(given, "arches"):

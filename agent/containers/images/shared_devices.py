@@ -17,10 +17,10 @@ from mesos_py.errors import InvalidValue
 
 
 def nodes_of(target: str, bind: Bind, denied: Collection[DeviceNumber]) -> list[Node]:
-    """Return the device nodes that replace a volume, or [] for an ordinary volume.
+    """Return the device nodes to create for a volume under /dev, or [] for an ordinary volume.
 
-    `denied` are the devices that the agent assigns as resources and the container does not hold.
-    Blocks; raises InvalidValue or OSError.
+    `denied` lists the devices from `--devices` that are not assigned to this container. They are
+    left out. Blocks; raises InvalidValue or OSError.
     """
     if not (bind.is_host_path and target.startswith("/dev/")) or "/" in bind.beneath:
         return []
@@ -32,7 +32,7 @@ def nodes_of(target: str, bind: Bind, denied: Collection[DeviceNumber]) -> list[
     if not nodes:
         return []
     if bind.base.is_char_device():
-        # The operator listed this device node itself, so give it to the container's user.
+        # --image-host-paths names this exact device node, so let the container's user own the copy.
         nodes = [replace(nodes[0], uid=None, gid=None)]
     elif (listed := bind.base.stat()).st_uid or listed.st_mode & stat.S_IWOTH:
         reason = "shares no devices unless root owns the directory and others cannot write to it"

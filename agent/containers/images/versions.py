@@ -18,7 +18,11 @@ log = logs.get("agent.images")
 async def acquire_image(
     store: ImageStore, container_id: str, info: ContainerInfo, requester: Requester
 ) -> Image:
-    """Acquire a MESOS container's image, as its `image_digest` and `refresh_image` ask."""
+    """Return a container's image from the store, pulling it if necessary.
+
+    `info.image_digest` selects an exact version. `info.refresh_image` asks for the tag's latest
+    version, and falls back to the stored copy if the pull fails.
+    """
     source, name = info.mesos.image, info.mesos.image.docker.name
     credentials = source.docker.config.value.data if source.docker.HasField("config") else None
     acquire = partial(store.acquire, container_id, credentials=credentials, requester=requester)

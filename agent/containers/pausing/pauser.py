@@ -3,7 +3,8 @@
     pause:  take a lease from the warden -> freeze
     resume: thaw -> release the lease -> deliver the signals that had to wait
 
-A container is therefore frozen only while the warden knows how and when to thaw it.
+A lease tells the warden how and when to thaw the container. Because of this order, a container
+cannot stay frozen if the agent dies.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ from mesos_py.telemetry.metrics import Metrics
 log = logs.get("agent.pauses")
 
 THAW_RETRY_S: Final = 1.0
-# The effect number for a thaw that the core did not request. The core ignores the result of such a
-# thaw.
+# The `ResumeContainer.number` for a thaw that the `Pauser` starts by itself. The agent core ignores
+# results with this number.
 _UNASKED: Final = -1
 # The maximum number of signals to queue until a paused container is thawed.
 _MAX_OWED: Final = 64

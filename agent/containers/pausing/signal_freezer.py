@@ -26,8 +26,9 @@ from mesos_py.errors import Refused, Unavailable
 # How many scans of /proc must find no new process. A single scan can miss a process that is in the
 # middle of an exec, or whose parent has just exited.
 _CLEAN_SEARCHES: Final = 2
-# Give up on a container that keeps forking only after this many scans have found new processes. The
-# timeout alone is not enough, because one scan can outlast it on a busy machine.
+# A container that keeps forking cannot be frozen. Give up once the timeout has passed and this many
+# scans have found new processes. The timeout alone is not enough, because a single scan can exceed
+# it on a busy machine.
 _MIN_FORKING_SEARCHES: Final = 5
 _FIRST_POLL_S: Final = 0.001
 _MAX_POLL_S: Final = 0.1
@@ -104,7 +105,10 @@ class SignalFreezer:
                 raise Unavailable(f"it still started processes after {self._timeout_s:g} s")
 
     async def _stop(self, processes: list[Process], is_wanted: Callable[[], bool]) -> None:
-        """Send SIGSTOP and wait until the processes stop, timing from the first signal."""
+        """Send SIGSTOP and wait for the processes to stop. Raises Unavailable on timeout.
+
+        The timeout starts once the first signals have been sent.
+        """
         self._known.update((each.pid, each.ticks) for each in processes)
         poll_s, until_s = _FIRST_POLL_S, math.inf
         while is_wanted():

@@ -80,7 +80,8 @@ class Orphans:
     def spare(self, container_id: str) -> None:
         """Start a container's grace period without sending a signal.
 
-        Its other processes may then outlive the main process until SIGKILL is requested.
+        If the main process then exits, the container's other processes keep running until SIGKILL
+        is requested.
         """
         self._orphans.spare(container_id)
         self._detached.spare(container_id)

@@ -96,7 +96,8 @@ class PidfdWatcher:
     def spare(self, container_id: str) -> None:
         """Start a container's grace period without sending a signal.
 
-        Its other processes may then outlive the main process until SIGKILL is requested.
+        If the main process then exits, the container's other processes keep running until SIGKILL
+        is requested.
         """
         if (group := self._groups.get(container_id)) is not None:
             group.in_grace = True

@@ -25,8 +25,9 @@ log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
 EXIT_UNOBSERVED: Final = "the warden exited before the container did"
-# Errors which show that a launch failed because the agent exited. The namespace error counts,
-# because only the agent keeps an image's mount namespace alive until the container starts.
+# The prefixes of launch errors that are caused by the agent exiting. The namespace error is one of
+# them, because an image's mount namespace disappears if the agent exits before the container
+# starts.
 _INTERRUPTED: Final = (AGENT_EXITED, "cannot enter the namespace /proc/")
 
 

@@ -1,6 +1,6 @@
 """Start, stop and reap the programs of one supervisor."""
 
-# pathlib would add to the memory that the task pays for.
+# Avoid importing pathlib, because the supervisor's memory counts against the task's limit.
 # ruff: noqa: PTH108, PTH110
 
 from __future__ import annotations

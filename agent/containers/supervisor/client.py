@@ -105,7 +105,8 @@ class Supervisors:
     def probed_requests(self) -> Iterator[StartRequest]:
         """Yield the start requests of the main commands that have command checks."""
         for path in self._root.glob(f"*/{protocol.PROBED}"):
-            with contextlib.suppress(ValueError):  # the agent died before the start
+            # The file is incomplete if the agent died while writing it.
+            with contextlib.suppress(ValueError):
                 yield json.loads(path.read_bytes())
 
     def send(self, container_id: str, command: str, number: int) -> bool:

@@ -45,8 +45,8 @@ class Plan(TypedDict):
     setup: list[Program]
     sidecars: list[Program]
     main: Program
-    # The grace period before SIGKILL when the supervisor stops a program without the agent's
-    # request.
+    # The grace period before SIGKILL when the supervisor itself decides to stop a program, such as
+    # a sidecar after the main command has exited.
     grace_s: float
     # The directories of the task's cgroups.
     cgroups: list[str]
@@ -56,7 +56,7 @@ class Report(TypedDict, total=False):
     """A task's progress and outcome, as its supervisor reports them to the agent."""
 
     format: int
-    # The name and pid of the current step, or of the main command.
+    # The name and pid of the program that is running: a set-up step or the main command.
     name: str
     pid: int
     wait_reason: str
@@ -65,7 +65,8 @@ class Report(TypedDict, total=False):
     # The `Target` of the main command and of each sidecar, so that the agent can signal them when a
     # template changes.
     targets: list[tuple[str, int, int, bool]]
-    # The wait status of the task, known before the sidecars have stopped.
+    # The task's exit status, in the format of waitpid. It is reported before the sidecars have
+    # stopped.
     status: int
     # Why the task ended without running the main command.
     failure: str

@@ -194,7 +194,7 @@ class Supervisor:
                 notify(self._main.target, int(number))
 
     def _keep_running(self, sidecar: _Sidecar) -> None:
-        """Restart a sidecar whose backoff is over, or begin the backoff of one that has exited."""
+        """Schedule a restart if a sidecar has exited, and restart it once that time has come."""
         now_s = time.monotonic()
         if sidecar.restart_s <= now_s:
             sidecar.oom_kills = count_oom_kills(self._plan["cgroups"])

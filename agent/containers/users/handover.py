@@ -1,7 +1,8 @@
-"""Give sandbox access to an image's user, who differs from the task's user on the host.
+"""Let an image's own user write to the sandbox, which the task's host user owns.
 
-The sandbox keeps its owner, because access control depends on the owner. An ACL entry for the
-image's UID would also admit the host account with that UID, so the entry names a reserved group.
+The sandbox directory keeps its owner, because the agent's access control depends on it. Access is
+granted by an ACL entry for a reserved group. An entry for the image user's UID would also admit any
+host account with the same UID.
 """
 
 from __future__ import annotations
@@ -46,7 +47,10 @@ def _chown(parent: int, name: str, owner: int, user: Identity) -> int:
 
 
 def open_to_group(directory: int) -> int:
-    """Let a group write to a sandbox, and return that group. Raises OSError."""
+    """Grant SANDBOX_GID write access to a sandbox directory. Raises OSError.
+
+    Returns the GID that got access, which is the directory's own group if no ACL can be set.
+    """
     try:
         acls.grant(directory, 0o7, gids=[SANDBOX_GID])
     except OSError as error:

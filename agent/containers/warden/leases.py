@@ -73,15 +73,19 @@ class Leases:
                 lease.due_s = 0.0
 
     def on_agent_lost(self) -> None:
-        """Thaw containers with expired leases again, because the agent has disconnected.
+        """Schedule another thaw for each expired lease, because the agent has disconnected.
 
-        A slow freeze by the agent may have completed after the warden's first thaw.
+        The agent may have finished a slow freeze after the warden's first thaw, which would leave
+        the container frozen.
         """
         for lease in self._leases.values():
             lease.due_s = lease.due_s or 0.0
 
     def drop_thawed(self) -> None:
-        """Drop the leases of thawed containers, which a restarted agent might never release."""
+        """Drop the leases of containers that are already thawed.
+
+        A restarted agent might never release these leases itself.
+        """
         self._leases = {name: self._leases[name] for name in self.pending()}
 
     def wait_s(self) -> float | None:
@@ -108,7 +112,7 @@ class Leases:
 
 
 def _thaw(container_id: str, lease: _Lease, table: Callable[[], stopping.ProcessTable]) -> bool:
-    """Try to thaw a container, and return whether that is done. Raises OSError."""
+    """Try to thaw a container, and return True if the thaw has completed. Raises OSError."""
     kind, *details = lease.how
     if kind == "docker":
         return _unpause(lease, *details)

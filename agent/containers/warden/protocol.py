@@ -48,11 +48,11 @@ VERSION: Final = 6
 NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.
 RELAY_SINCE: Final = 3
-# The first version that forwards stdin.
+# The first version of the warden protocol that supports forwarding stdin to tasks.
 STDIN_SINCE: Final = 4
-# The first version that thaws a paused container when its pause expires.
+# The first protocol version in which the warden thaws a container when its pause expires.
 LEASES_SINCE: Final = 5
-# The first version with the "stop" message, which signals a program before its children.
+# The first protocol version with the "stop" message, which signals a program before its children.
 STOPS_SINCE: Final = 6
 # The error for launches that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"

@@ -93,8 +93,9 @@ class Warden:
         self._probes = Probes(self._spawner, self._selector)
         self._leases = Leases()
         self._stops = OrderedStops()
-        # The exit statuses of stopping containers whose main process has exited. Each status is
-        # reported once the remaining processes, which only `_stops` tracks, have exited too.
+        # The exit statuses of containers whose main process exited during a graceful stop. Each
+        # status is held back until `_stops` finds that the container's other processes have exited
+        # too.
         self._outlived: dict[str, int | None] = {}
         self._done = False
 
@@ -138,8 +139,8 @@ class Warden:
             self._on_exit(container_id, self._outlived.pop(container_id))
 
     def _is_idle(self) -> bool:
-        # The warden may have to thaw or stop a Docker container, whose processes are not in
-        # `_processes`.
+        # Docker containers are not in `_processes`, so also check whether the warden still has to
+        # thaw or stop one.
         return not (len(self._processes) or self._leases.pending() or len(self._stops))
 
     def _woken(self, woken: socket.socket) -> None:

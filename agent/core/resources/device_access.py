@@ -38,8 +38,8 @@ def _gpu_variables(
     is_image = has_image(container)
     confined = not container.docker.privileged if is_image else pool.enforced and has_cdi
     return {
-        # CUDA numbers only the GPUs that it can open, so the indices start at 0 if the other GPUs
-        # are hidden from the container.
+        # CUDA assigns indices only to GPUs that it can open. A container that is confined to its
+        # own GPUs therefore sees them as 0, 1, and so on.
         "CUDA_VISIBLE_DEVICES": ",".join(map(str, range(len(gpus)))) if confined else on_host,
         # NVIDIA's container runtime injects the GPUs in this variable. "void" turns the injection
         # off.

@@ -1,8 +1,8 @@
 """Assignment of devices to containers.
 
-The master only counts devices, and frees them when a task ends. A container keeps its devices until
-its last process has exited. In between, the agent delays launches that need those devices, or tells
-the master not to offer them.
+The master tracks only the number of devices, and considers them free as soon as a task ends.
+However, the task's container keeps its devices until its last process has exited. Until then, the
+agent delays launches that need those devices, or tells the master not to offer them.
 """
 
 from __future__ import annotations
@@ -151,7 +151,10 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:
-    """Return why too few devices will be free even after stopping containers exit, or ""."""
+    """Return an error message if a launch cannot get enough devices by waiting, or else "".
+
+    The devices of containers that are being stopped count as available.
+    """
     for resource in s.devices.kinds:
         slots = s.devices.slots(resource)
         soon = [each for each, holder in slots if holder is None or holder.terminating]
@@ -174,8 +177,8 @@ def report(s: AgentState) -> list[pb.AgentDevice]:
         kept = {
             container_id: _surplus(resource, each)
             for container_id, each in s.devices.holders.items()
-            # Let the master offer an idle default executor's devices. That executor exits promptly
-            # after its last task, so launches can wait for the devices.
+            # An executor's unused devices are withheld from offers, except for an idle default
+            # executor. It exits promptly, so a new launch can wait for its devices.
             if each.custom and (each.tasks or each.forced or not each.default)
         }
         for device, holder in s.devices.slots(resource):

@@ -107,8 +107,8 @@ class AgentState:
         self.registered = False
         # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
-        # The agent's cluster ID, and the latest progress marker of the master's registry that the
-        # agent has seen.
+        # The ID of the agent's cluster, and how far the master's registry had advanced when the
+        # agent last heard of it.
         self.position = Position()
         # During shutdown, the effect to emit after the last exit, and whether it was emitted.
         self.stop: Stop | MasterShutdown | None = None

@@ -91,8 +91,8 @@ class Check:
     # Sequence number of the current or last probe.
     number: int = 0
     in_flight: bool = False
-    # Rate limit for reporting failed probes during the check's grace period: the earliest time of
-    # the next report, and the current interval.
+    # Reports of failed probes during the grace period are rate-limited. These fields hold the
+    # earliest time of the next report, and the current interval between reports.
     next_notice_s: float = -math.inf
     notice_pause_s: float = 0.0
 

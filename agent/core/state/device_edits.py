@@ -71,14 +71,16 @@ class Edits:
     env: Mapping[str, str] = field(default_factory=dict)
     hooks: tuple[Hook, ...] = ()
     groups: tuple[int, ...] = ()
-    # The agent's other devices, which a process that sees the host's /dev must not open.
+    # The agent's devices that are not assigned to this container. Access must be blocked if the
+    # container can see the host's /dev.
     denied: tuple[DeviceNumber, ...] = ()
     # The directories of the CDI files that these edits come from.
     spec_dirs: tuple[str, ...] = ()
 
 
 NO_EDITS: Final = Edits()
-# The environment variable that passes `Edits.groups` to the checkpoint and the default executor.
+# The environment variable that lists the GIDs needed to access a container's devices. Keeping them
+# in the environment gets them checkpointed and passed to the default executor.
 GROUPS_VARIABLE: Final = "MESOS_PY_DEVICE_GROUPS"
 
 

@@ -41,7 +41,8 @@ class Device:
     ids: tuple[str, ...] = ()
     # Why the device cannot be assigned, or "".
     problem: str = ""
-    # The container edits for all devices in the CDI file (`shared`), and for this device (`own`).
+    # The CDI `containerEdits`. `shared` applies to every device in the CDI file, and `own` only to
+    # this device.
     shared: Edits = NO_EDITS
     own: Edits = NO_EDITS
 

@@ -45,7 +45,8 @@ class ContainerSpec:
     as_agent: bool = False
     # Persistent volumes to attach at launch.
     volumes: Sequence[VolumeMount] = ()
-    # The CDI names of the assigned devices, and the edits that grant access to them.
+    # The CDI names of the assigned devices, and the container changes (such as device nodes and
+    # mounts) that make the devices usable.
     devices: tuple[str, ...] = ()
     device_edits: Edits = NO_EDITS
 
@@ -128,8 +129,9 @@ class KillContainer:
 
     container_id: str
     signal: Signal
-    # If set, this signal replaces SIGTERM and goes to the task's program before its children. ""
-    # selects the image's STOPSIGNAL, or else SIGTERM.
+    # If not None, the name of a signal to send instead of SIGTERM. The task's program gets it
+    # before any child processes do. The empty string selects the image's STOPSIGNAL, or else
+    # SIGTERM.
     stop_signal: str | None = None
 
 
@@ -143,7 +145,7 @@ class SignalContainer:
 
 @dataclass(slots=True)
 class RefreshTemplates:
-    """Effect that renders a running task's templates again, and answers its scheduler."""
+    """Effect that re-renders a running task's templates, and sends the result to its scheduler."""
 
     container_id: str
     refresh: Refresh

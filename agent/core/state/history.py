@@ -91,7 +91,10 @@ class CompletedExecutors:
         return None if found is None else found[0]
 
     def add(self, executor: Executor) -> None:
-        """Add or refresh an executor. When full, evict from the user with the most tasks."""
+        """Add an executor, or update its entry.
+
+        Beyond the size limit, the user with the most tasks loses their oldest executor.
+        """
         _, counted = self._executors.pop(executor.container_id, (executor, 0))
         tasks = len(executor.completed)
         self._executors[executor.container_id] = (executor, tasks)

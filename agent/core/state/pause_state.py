@@ -23,14 +23,15 @@ class Pause:
 
     # The remaining fields are not checkpointed.
 
-    # The time at which `to_proto` computes durations. It advances every second while the task is
-    # paused.
+    # The time that `to_proto` treats as the current time. It is updated every second while the task
+    # is paused.
     as_of_s: float = 0.0
     # Identifies the latest PauseContainer or ResumeContainer effect.
     number: int = 0
     # The sequence number of the latest PAUSE_TASK on the current connection to the master.
     sequence: int = 0
-    # Whether the state changed after REGISTER was built, but before the master's reply.
+    # Whether the pause state changed while the agent was waiting for the reply to REGISTER, so that
+    # the master has yet to be told.
     unreported: bool = False
     # When the agent lost its master, or None while the agent is registered.
     alone_since_s: float | None = None
@@ -40,7 +41,8 @@ class Pause:
     # probe. The checks restart once the thaw completes, slightly after the pause ends.
     checks_stopped_s: float | None = None
     probes_due_in_s: dict[str, float] = field(default_factory=dict)
-    # When the task was told to terminate, if it was still frozen and could not handle SIGTERM.
+    # The time of a stop request that arrived while the task was frozen. The grace period is
+    # extended by the time from then until the thaw.
     killed_s: float | None = None
 
     @property

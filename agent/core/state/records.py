@@ -48,8 +48,8 @@ class Exit(NamedTuple):
     unknown: str = ""
     # Why a task with set-up steps or sidecars ended without running its main command.
     failure: str = ""
-    # Whether the main command succeeded before a stop was requested, so that a stop affected only
-    # the sidecars.
+    # Whether the main command succeeded before any stop request. A later stop affects only the
+    # sidecars, and does not change the task's outcome.
     is_complete: bool = False
 
     @property
@@ -167,21 +167,22 @@ class Task:
     key: TaskKey
     info: pb.TaskInfo
     executor: Executor
-    # The wall time comes from the master, and identifies the launch in the master's history.
+    # The launch time. Its wall-clock part comes from the master, and identifies this launch in the
+    # master's history.
     launched: Now
     state: State = pb.TASK_STAGING
-    # Fixed at launch, because the framework can change its roles.
+    # The task's role. It is recorded at launch, because the framework can change its roles later.
     role: str = ""
     status: pb.TaskStatus | None = None
     # Cached template for agent-generated statuses.
     status_template: pb.TaskStatus | None = None
     # Custom executors: whether the task was sent to the executor.
     delivered: bool = False
-    # Policy of the last KILL, which is resent if the executor reconnects. For a command task, the
-    # field is set only if the kill overrides the stop signal.
+    # The policy of the last kill request, which is resent if the executor reconnects. For a task
+    # without an executor, this is set only if the kill overrides the stop signal.
     kill: pb.KillPolicy | None = None
-    # Command tasks: the run time at which the next time limit is due, and whether the signal that
-    # warns of the limit was sent.
+    # For tasks without an executor. `next_limit_s` is the next time limit, in seconds of run time.
+    # `was_notified` is whether the task got the signal that warns of its time limit.
     next_limit_s: float = 0.0
     was_notified: bool = False
     # Custom executors: set if the agent itself is killing the task.
@@ -302,12 +303,13 @@ class Executor:
     last_limitation: str = ""
     # Completed tasks, for the operator API.
     completed: list[Task] = field(default_factory=list)
-    # Custom executors: the launch time and role of the first task, if known.
+    # The launch time and role of a custom executor's first task, if known.
     launched: Now | None = None
     role: str = ""
     # Whether the host has rebooted since the launch, which makes the end time an estimate.
     predates_boot: bool = False
-    # Whether the container's end time is known on the same monotonic clock as its launch time.
+    # Whether the container's run time can be measured with the monotonic clock. This is false if
+    # the host rebooted without leaving a heartbeat, and the wall clock is then used instead.
     has_monotonic_end: bool = True
     # The container's CPU and memory samples, or None before the first sample. Not checkpointed.
     usage: UsageSeries | None = None
@@ -330,8 +332,8 @@ class Executor:
         if self.pid is not None:
             status.executor_pid = self.pid
         status.ClearField("devices")
-        # Without `device_env`, the devices are only a guess made during recovery, so do not report
-        # them.
+        # Report only devices that were assigned at launch, which also sets `device_env`. Any other
+        # devices are a guess that was made during recovery.
         if self.device_env:
             status.devices.extend(name for names in self.devices.values() for name in names)
         if self.image_digest:

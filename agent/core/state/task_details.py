@@ -17,7 +17,10 @@ _HIDDEN: Final = "\ud801"
 
 
 def fill_details(details: TaskDetails, task: Task) -> None:
-    """Describe a task without its environment and URIs, which often hold credentials."""
+    """Fill `details` with a task's command line and resource usage.
+
+    The environment and URIs are left out, because they often hold credentials.
+    """
     executor = task.executor
     if executor.info is not None and not executor.default:
         details.command.of_executor = True
@@ -34,7 +37,8 @@ def _fill_command(shown: TaskDetails.Command, info: pb.TaskInfo | pb.ExecutorInf
     shown.shell = command.shell or not command.HasField("shell")
     text = command.value if shown.shell else _SEPARATOR.join([command.value, *command.arguments])
     secrets, cut = _secrets(info), MAX_COMMAND_CHARS
-    # Truncate before masking to bound the work, but never in the middle of a secret.
+    # Truncate the command first, so that masking is fast. If the cut would split a secret, cut
+    # before the secret, because a partial secret would not be masked.
     for secret in secrets:
         if (at := text.find(secret, max(0, cut - len(secret) + 1), cut + len(secret) - 1)) >= 0:
             cut = at

@@ -31,7 +31,11 @@ class UsageSeries:
         self._samples_per_point = 1
 
     def add(self, now_s: float, counter_s: float, mem_mb: float) -> None:
-        """Record a sample. `counter_s` is the CPU time, which can fall when a process exits."""
+        """Record a sample.
+
+        `counter_s` is the cumulative CPU time. It can decrease when a process exits, and a decrease
+        counts as no CPU use.
+        """
         cpu_s = (self._cpu_s[-1] if self._cpu_s else 0.0) + max(0.0, counter_s - self._counter_s)
         self._counter_s = counter_s
         if self._samples % self._samples_per_point:

@@ -128,8 +128,8 @@ def _report_grace_failure(
     if all(label.key != JOB_LABEL for label in task.info.labels.labels):
         return
     reason, last = f"the health check has not passed yet: {outcome.text}", task.status
-    # Send nothing if the reason is unchanged or the task already has a health result. An agent
-    # restart begins a new grace period, whose reports must not replace that result.
+    # Send nothing if the reason is unchanged or the task already has a health result. A result can
+    # already exist because an agent restart begins a new grace period.
     if last is not None and (last.wait_reason == reason or last.HasField("healthy")):
         return
     if now.monotonic_s < check.next_notice_s or s.updates.waiting(task.key):

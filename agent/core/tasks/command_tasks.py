@@ -80,7 +80,7 @@ def _terminate(s: AgentState, executor: Executor, grace_s: float, now: Now) -> N
 
 
 def _use_preemption_signal(s: AgentState, task: Task) -> None:
-    """Stop the task with its `preemption_signal` on preemption, drain or agent shutdown."""
+    """Use the task's `preemption_signal` as its stop signal in a preemption, drain or shutdown."""
     name, cause = (task.kill or task.info.kill_policy).stop.preemption_signal, task.kill_cause
     is_preempted = cause is not None and cause.reason == pb.TaskStatus.REASON_CONTAINER_PREEMPTED
     if name and (is_preempted or s.drain is not None or s.stop is not None):
@@ -101,7 +101,7 @@ def _report_killing(s: AgentState, task: Task, now: Now) -> None:
 
 
 def send_signal(s: AgentState, event: agent_pb2.Event.SignalTask) -> None:
-    """Handle SIGNAL_TASK."""
+    """Send the signal in the master's SIGNAL_TASK event to a running command task."""
     framework_id, task_id = event.framework_id.value, event.task_id.value
     task = s.tasks.get((framework_id, task_id))
     if task is None or task.executor.custom or task_id not in task.executor.tasks:
@@ -133,16 +133,17 @@ def _kill_overdue(s: AgentState, task: Task, now: Now) -> None:
     executor = task.executor
     if not executor.killed:
         executor.cause = executor.cause or completion_deadline.cause(task.info)
-    # As in Mesos, an earlier kill keeps its grace period. The exception is a task with
-    # `stop.after`, whose time limit already includes a grace period.
+    # As in Mesos, let a task that is already being killed finish its grace period. A task with
+    # `stop.after` is killed regardless, because its `max_completion_time` already allows for a
+    # grace period.
     if not executor.killed or task.info.kill_policy.stop.HasField("after"):
         s.terminate(executor, 0.0, now)
 
 
 def _cut_short(task: Task, now: Now) -> str:
-    """Return a note for the final status if the task was killed after its grace period, or "".
+    """Return a suffix for the final status message if the task's grace period ran out, or "".
 
-    Only tasks whose kill policy has a `stop` get the note.
+    Only tasks that set `kill_policy.stop` get the suffix.
     """
     since_s = task.executor.stopping_since_s
     if since_s is None or not task.executor.forced or task.stop_signal is None:

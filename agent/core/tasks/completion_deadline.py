@@ -31,8 +31,8 @@ def cause(info: pb.TaskInfo) -> Cause:
 def stop_cause(info: pb.TaskInfo) -> Cause:
     """Build the failure cause for a task that is stopped gracefully at `kill_policy.stop.after`.
 
-    A task may handle its stop signal by exiting with status 0. Unlike the result of `cause()`, this
-    cause makes the task fail even then.
+    With this cause, the task fails even if it handles the stop signal by exiting with status 0.
+    With the cause from `cause()`, that exit would count as a success.
     """
     return cause(info)._replace(message="Task was stopped at its time limit")
 

@@ -324,7 +324,7 @@ def on_kill_timeout(s: AgentState, executor: Executor, task_id: str, now: Now) -
 
 
 def on_kill_ignored(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
-    """Kill an executor that failed to end a killed task within the longest grace period."""
+    """Kill an executor that did not stop a task within --max-kill-grace of the kill request."""
     _kill_for(s, executor, task_id, "within the master's --max-kill-grace", now)
 
 

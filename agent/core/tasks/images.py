@@ -159,7 +159,7 @@ def overrides_of(info: pb.ContainerInfo) -> Overrides:
                     raise InvalidValue(where, value, "must be NAME=VALUE")
                 found.env[name] = text
             case "ulimit":
-                pass  # see `as_mesos`
+                pass  # `as_mesos` converts ulimits.
             case _:
                 raise InvalidValue(where, value, _NEEDS_DOCKER)
     return found

@@ -65,7 +65,7 @@ def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
 
 
 def _set_launch_time(task: Task, launched: Now) -> None:
-    """Adopt the master's launch time for a new task, and for the executor that it starts."""
+    """Set a new task's launch time from the master's. Do the same for a new custom executor."""
     task.launched, executor = launched, task.executor
     if executor.custom and executor.launched is None and executor.pid is None:
         executor.launched, executor.role = launched, task.role

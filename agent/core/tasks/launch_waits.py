@@ -38,7 +38,8 @@ def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
         if task.state not in (pb.TASK_STARTING, pb.TASK_RUNNING) or executor.terminating:
             continue
         last = task.status or pb.TaskStatus()
-        # A status update replaces the previous update, so repeat any health check failure.
+        # The new update replaces the previous one, so carry over any message about a failing health
+        # check.
         reason = executor.wait_reason if task.state == pb.TASK_STARTING else last.wait_reason
         failure = last.message if last.HasField("healthy") and not last.healthy else None
         if (last.wait_reason, last.sidecar_exits) == (reason, executor.sidecar_exits):

@@ -147,7 +147,10 @@ def _thawed(s: AgentState, task: Task, pause: Pause, now: Now) -> None:
 
 
 def review(s: AgentState, executor: Executor, now: Now) -> None:
-    """Resume a task if its pause has expired, or if there is no master and enough CPUs are free."""
+    """Resume a paused task if its pause has expired.
+
+    Also resume it if the agent has had no master for MASTER_WAIT_S and enough CPUs are free.
+    """
     for task in executor.tasks.values():
         pause = task.pause
         assert pause is not None
@@ -169,7 +172,10 @@ def _has_room(s: AgentState, paused: Task) -> bool:
 
 
 def _fit(s: AgentState, counts: Callable[[Task], bool]) -> bool:
-    """Return whether the agent's CPUs cover all executors and each task where `counts` is true."""
+    """Return whether the agent has enough CPUs for its executors and some of its tasks.
+
+    A task is included if `counts(task)` is true.
+    """
     holders: list[pb.TaskInfo | pb.ExecutorInfo] = []
     for executor in s.containers.values():
         holders += [executor.info] if executor.info is not None else []
@@ -186,7 +192,10 @@ def _cpus(resources: Resources) -> int:
 
 
 def registering(s: AgentState) -> None:
-    """Reset pause reporting for a new master connection, whose REGISTER lists all pauses."""
+    """Reset the state of pause reporting when the agent registers with a master.
+
+    The REGISTER call lists all pauses, so none of them needs a separate report.
+    """
     found = [task.pause for task in s.tasks.values() if task.pause is not None]
     for pause in found:
         pause.sequence, pause.unreported = 0, False

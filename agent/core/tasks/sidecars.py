@@ -23,7 +23,7 @@ def uses_images(spec: ContainerSpec) -> bool:
 
 
 def spec_of(spec: ContainerSpec, process: pb.TaskProcess) -> ContainerSpec:
-    """Return the task's spec with the command, variables and image of a step or sidecar."""
+    """Copy a task's spec, using the command, variables and image of a set-up step or sidecar."""
     variables = command_variables(process.command)
     container = pb.ContainerInfo(type=pb.ContainerInfo.MESOS)
     container.MergeFrom(spec.container or pb.ContainerInfo())

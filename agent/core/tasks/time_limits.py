@@ -32,8 +32,8 @@ def _remaining(task: Task) -> list[tuple[float, Limit]]:
             found.append((stop.notice_after.nanoseconds / 1e9, Limit.NOTICE))
         if stop.HasField("after"):
             found.append((stop.after.nanoseconds / 1e9, Limit.STOP))
-    # Skip the KILL limit for a task that was stopped at `stop.after`. `max_grace_s` already bounds
-    # that task's grace period.
+    # A task that was stopped at `stop.after` needs no KILL limit, because its grace period was
+    # already shortened to end by then (see `max_grace_s`).
     kill_s, cause = completion_deadline.limit_s(task.info), task.executor.cause
     if kill_s is not None and (cause is None or cause != completion_deadline.stop_cause(task.info)):
         found.append((kill_s, Limit.KILL))

@@ -52,7 +52,8 @@ def _program(denied: Iterable[DeviceNumber]) -> bytes:
 def load(denied: Iterable[DeviceNumber]) -> int:
     """Load a filter into the kernel, and return its descriptor. Raises OSError."""
     code = _program(denied)
-    buffers = ctypes.create_string_buffer(code), ctypes.create_string_buffer(b"")  # no license
+    # The second buffer is the program's license string, which may be empty.
+    buffers = ctypes.create_string_buffer(code), ctypes.create_string_buffer(b"")
     addresses = map(ctypes.addressof, buffers)
     return syscalls.bpf(
         _PROG_LOAD, struct.pack("=IIQQ", _PROG_TYPE_CGROUP_DEVICE, len(code) // 8, *addresses)

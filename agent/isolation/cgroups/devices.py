@@ -30,9 +30,9 @@ class Devices(Controller):
         group = super().prepare(container)
         if self.v1:
             for kind, major, minor in container.denied_devices:
-                # Deny only reads and writes. Container runtimes allow mknod of every device in
-                # their child cgroups, which fails if mknod is denied here. A newly created node
-                # still cannot be opened.
+                # Deny reads and writes, but not mknod. Container runtimes allow mknod for all
+                # devices in their child cgroups, and would fail if this cgroup denied it. A task
+                # can therefore create the device node, but cannot open it.
                 group.write("devices.deny", f"{kind} {major}:{minor} rw")
         elif container.denied_devices:
             try:

@@ -16,7 +16,7 @@ from agent.volumes.store import VOLUMES
 
 
 class Footprints:
-    """Measures the containers of one work directory. Thread-safe."""
+    """Measures the disk usage of the containers in one work directory. Thread-safe."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = os.path.realpath(work_dir)
@@ -36,11 +36,12 @@ class Footprints:
         volume_bytes: int = 0,
         stopped: Callable[[], bool] = lambda: False,
     ) -> DiskUsage:
-        """Measure the sandbox `parts`, with its TMPDIR, writable layer and unlinked files.
+        """Measure a container's sandbox, TMPDIR, writable layer and deleted but open files.
 
-        `pid` is the main process, or 0 before the start. The first `volume_bytes` of unlinked files
-        are not counted, because those files may be in the task's persistent volumes, as with a
-        database. Raises Stopped, or OSError if the sandbox cannot be read.
+        `parts` is the sandbox's path. `pid` is the main process, or 0 before the start. The first
+        `volume_bytes` of deleted files are not counted, because a program such as a database may
+        keep such files in a persistent volume. Raises Stopped, or OSError if the sandbox cannot be
+        read.
         """
         temporary = temp_dirs.parts_of(parts[-1])
         layers = [(sandbox.BUNDLES, name, sandbox.UPPER) for name in self._bundles(parts[-1])]

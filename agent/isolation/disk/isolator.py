@@ -35,7 +35,8 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.isolation.disk")
 
 MB: Final = 1024 * 1024
-# The number of threads per tenant, so that a huge tree delays only the checks of its owner.
+# The number of measuring threads per tenant. Tenants do not share threads, so a huge sandbox delays
+# only its owner's measurements.
 THREADS: Final = 2
 # Check early, to catch data that was fetched or written at start-up.
 FIRST_CHECK_S: Final = 1.0
@@ -60,10 +61,11 @@ class _DiskState:
 class DiskIsolator(Isolator):
     """Measures each sandbox every `--container-disk-watch-interval`.
 
-    Quotas are only reported unless `--enforce-container-disk-quota` is set.
+    Quotas are enforced only if `--enforce-container-disk-quota` is set. Otherwise they are just
+    reported.
 
     Attributes:
-        volume_bytes: Returns the size of a container's persistent volumes, on any thread.
+        volume_bytes: Returns the size of a container's persistent volumes. Thread-safe.
     """
 
     def __init__(self, facts: AgentFacts) -> None:

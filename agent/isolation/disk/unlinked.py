@@ -36,7 +36,8 @@ class Ownership:
     # The `st_dev` of the work directory's file system.
     device: int
     uid: int
-    # Absolute paths that end with a slash, as the container's processes see them.
+    # The container's own directories, as its processes see them. Each is an absolute path that ends
+    # with a slash.
     directories: tuple[str, ...]
     has_overlay: bool = False
 
@@ -103,7 +104,7 @@ class _Process:
             return own.has_overlay and _mount_id(link) == _mount_id(root) != _mount_id(Path("/"))
         if name.startswith(own.directories):
             return True
-        # The mode of a link in /proc shows how the file was opened.
+        # The file's symlink in /proc has its write bit set if the file was opened for writing.
         is_written = bool(link.lstat().st_mode & stat.S_IWUSR)
         return is_written and found.st_uid in (own.uid, self._proc.stat().st_uid)
 

@@ -31,8 +31,8 @@ _MAX_POLL_S: Final = 0.1
 _RESCAN_S: Final = 1.0
 # How long a pipeline filter, such as `tee`, may flush its output after its input has closed.
 _FLUSH_S: Final = 1.0
-# The maximum delay of the first signal while a shell may be starting a command. The limit is needed
-# because a CPU-bound shell never becomes idle.
+# The first signal is delayed while a shell is busy, because the shell may be starting a command.
+# This is the maximum delay, since a CPU-bound shell never becomes idle.
 _SETTLE_S: Final = 0.25
 
 # A process's identity: its pid and start time. The parent pid is left out, because it can change.
@@ -59,17 +59,17 @@ class _OrderedStop:
         self._signalled: set[_Key] = set()
         self._suspended: list[Shell] = []
         self._wrappers: list[Process] = []
-        # The programs that were signalled (`_programs`), and all children seen under them
-        # (`_heirs`). A child is signalled when its program exits.
+        # `_programs` has the programs that were signalled, and `_heirs` has every child process
+        # that they have had. A child is signalled when its parent program exits.
         self._programs: set[_Key] = set()
         self._heirs: set[_Key] = set()
-        # Shells without a trap and wrappers such as `su`. They forward no signal, so their children
-        # are treated as orphans.
+        # Processes that do not forward the signal: shells without a trap, and wrappers such as
+        # `su`. Their children are signalled directly, like orphans.
         self._passive: set[_Key] = set()
         # When each pipeline filter, such as `tee`, was last seen with a process writing to its
         # input.
         self._filters: dict[_Key, float] = {}
-        # The processes to poll, because their exit can make another signal due.
+        # The processes to poll. When one of them exits, other processes may have to be signalled.
         self._watched: list[Process] = []
 
     def poll(self, now_s: float) -> bool:
@@ -83,15 +83,15 @@ class _OrderedStop:
         members, pipes = found.members, Pipes(found.members)
         if self._first is None:
             if found.main is None and table.get(self._target.pid, self._target.ticks):
-                return True  # The init or relay has yet to start the main process.
+                return True  # The container's first process has not started the main program yet.
             if now_s < self._began_s + _SETTLE_S and any(map(is_busy_shell, members)):
                 return True
             self._first = self._begin(table, found, pipes)
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
         self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
-        # Loop, because `_signal` may add a shell to `_passive`, which makes the shell's children
-        # count as orphans.
+        # Repeat until nothing is due. `_signal` may find a shell that does not forward signals,
+        # whose children must then be signalled too.
         while due := [each for each in self._orphans(members) if self._is_due(each, now_s)]:
             for each in due:
                 self._signal(table, each, pipes)
@@ -163,8 +163,8 @@ class _OrderedStop:
             # such as SIGINT or SIGQUIT.
             send_quietly(shell.process, self._number if shell.has_trap else signal.SIGTERM)
             send_quietly(shell.process, signal.SIGCONT)
-        # `su` suspends itself along with its child, and resuming `su` also resumes the child.
-        # Resume such a wrapper only once its shell may run.
+        # A wrapper such as `su` suspends itself when its child shell is suspended. Resuming the
+        # wrapper would also resume that shell, so skip wrappers whose shell must stay suspended.
         waiting = {each.process.parent for each in self._suspended}
         for wrapper in self._wrappers:
             if wrapper.pid not in waiting and is_stopped(wrapper):
@@ -198,7 +198,7 @@ class OrderedStops:
     def survivors(self, container_id: str) -> list[Process]:
         """Return the live processes that were found while stopping a container.
 
-        The result includes processes that can no longer be traced to the container in other ways.
+        Each process is remembered once found, so it is included even if a new search would miss it.
         """
         return self._stops[container_id].survivors() if container_id in self._stops else []
 

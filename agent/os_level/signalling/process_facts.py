@@ -49,7 +49,7 @@ def program_name(process: Process) -> bytes:
     /proc/PID/comm is unsuitable, because it holds the script's name for a shell script.
     """
     if (command_line := read(process, "cmdline")).startswith(b"npm "):
-        return b"npm"  # npm replaces its command line with one word, such as "npm run train".
+        return b"npm"  # npm replaces its whole argv with one string, such as "npm run train".
     names = [word.rpartition(b"/")[2] for word in command_line.split(b"\0")[:2]]
     return names[-1] if names[0] == b"busybox" else names[0].removeprefix(b"-")
 

@@ -28,14 +28,16 @@ from agent.os_level.signalling.process_facts import (
 from agent.os_level.stopping import Process, ProcessTable
 
 _SHELLS: Final = frozenset({b"sh", b"ash", b"bash", b"dash", b"ksh", b"mksh", b"zsh"})
-# Wrappers that exit with their child, so the child is signalled instead. A signalled wrapper would
-# die at once, kill the child within seconds, or signal the whole process group.
+# Wrapper programs that exit when their child exits. The signal goes to the child, because a
+# signalled wrapper would die at once, kill the child within seconds, or signal the whole process
+# group.
 _WRAPPERS: Final = frozenset({b"flock", b"runuser", b"su", b"time", b"timeout"})
-# Programs that run a series of commands, and are treated like a shell script without a trap. They
-# forward only some signals, and often only to the shell that wraps a command.
+# Programs that run a series of commands. They forward only some signals, and often only to an
+# intermediate shell, so their commands are signalled directly.
 _RUNNERS: Final = frozenset({b"gmake", b"make", b"npm", b"xargs"})
 _LAUNCHERS: Final = _SHELLS | _WRAPPERS | _RUNNERS
-# Pipeline filters that die of a signal despite having a handler, which only cleans up.
+# Pipeline filters whose signal handlers only clean up and exit. A signal therefore kills them, as
+# if they had no handler.
 _FILTERS: Final = frozenset({b"bzip2", b"gzip", b"pigz", b"pv", b"sort", b"xz", b"zstd"})
 
 
@@ -62,7 +64,7 @@ class Recipients(NamedTuple):
 
 
 class Pipes:
-    """The pipes to which the processes of a task write their output."""
+    """Detects pipelines, in which one process of a task reads the output of another."""
 
     def __init__(self, members: Collection[Process]) -> None:
         self._members = members
@@ -81,8 +83,8 @@ class Pipes:
         if not (source.startswith("pipe:") and source in self._outputs):
             return False
         if (name := program_name(process)) in _SHELLS:
-            # A shell can be a filter too, as in a `while read` loop. Disregard its SIGINT handler,
-            # which exists even without a trap.
+            # A shell can be a filter too, as in `program | while read ...`, unless it traps the
+            # signal. For SIGINT, assume no trap, because the shell has a SIGINT handler either way.
             return number == signal.SIGINT or not traps.has_trap(process, number)
         return name in _FILTERS or not catches(process, number)
 
@@ -114,7 +116,8 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
             commands = [each for each in children if not pipes.is_filter(each, number)]
             foreground = [each for each in commands if not _is_background(each, process)]
             if has_trap and not foreground:
-                # A shell in `wait` runs its trap at once, and the trap decides what else to signal.
+                # Signal only the shell. With no foreground command, the shell runs its trap at
+                # once, and the trap decides which children to signal.
                 found.programs.append(process)
             else:
                 found.shells.append(Shell(process, foreground or commands, has_trap))
@@ -153,8 +156,9 @@ def handles(process: Process, number: int) -> bool:
 def _is_background(command: Process, shell: Process) -> bool:
     """Return whether a shell has started a command with `&`.
 
-    POSIX requires a background command to ignore SIGINT and SIGQUIT, and read from a newly opened
-    /dev/null. If the command installs its own handlers for both signals, only its stdin can tell.
+    A POSIX shell starts a background command with SIGINT and SIGQUIT ignored, and with a newly
+    opened /dev/null as stdin. The signals are normally checked. For a wrapper such as `su`, or a
+    command that handles both signals itself, stdin is checked instead.
     """
     name, numbers = program_name(command), (signal.SIGINT, signal.SIGQUIT)
     if name in _SHELLS:

@@ -20,9 +20,9 @@ from typing import Final
 from agent.os_level.signalling.process_facts import catches, program_name, read
 from agent.os_level.stopping import Process
 
-# The prefix of shell commands in images. When the whole process group gets SIGTERM, the trap makes
-# the shell wait for its children. Exit status 0 is replaced by 128 + SIGTERM, to show that the
-# script was cut short.
+# This trap is prepended to shell commands that run in images. When the whole process group gets
+# SIGTERM, the trap makes the shell wait for its children. It replaces exit status 0 with 143 (128 +
+# SIGTERM), to show that the script was interrupted.
 TERM_TRAP: Final = "trap 'set -- $(($? ? $? : 143)); wait; exit $1' TERM; "
 
 _SETS_TERM_TRAP: Final = re.compile(rb"\btrap\b[^;\n]{0,200}(TERM|\b15\b)", re.IGNORECASE)
@@ -46,8 +46,8 @@ def has_trap(shell: Process, number: int) -> bool:
         return True
     script = command_line + _script_file(shell)
     if b"trap" not in script:
-        # The script sets no trap, so any EXIT trap comes from another file, which may also trap
-        # this signal.
+        # The script itself sets no trap. If the shell has an EXIT trap anyway, a sourced file set
+        # it, so assume that the file traps this signal too.
         return has_exit_trap
     return _names_signal(script, number)
 
@@ -60,7 +60,10 @@ def _names_signal(script: bytes, number: int) -> bool:
 
 
 def _script_file(shell: Process) -> bytes:
-    """Return the start of bash's script, or b"" if that is not a readable regular file."""
+    """Return the first bytes of the script that bash is running, or b"" if it cannot be read.
+
+    Only a regular file is read.
+    """
     with contextlib.suppress(OSError):
         # Use O_PATH to check the file type first. The task controls this descriptor, and opening a
         # device or pipe could have side effects.

@@ -91,7 +91,10 @@ def p99_gains(run: dict[str, Any]) -> dict[str, float]:
 
 
 def locality(found: dict[str, Any]) -> Iterator[Check]:
-    """Yield the data locality for the paper's figure 15, absolute and relative to the maximum."""
+    """Yield the data locality results for the paper's figure 15.
+
+    Each result is also given as a percentage of the best locality that the workload allows.
+    """
     remark = f"the workload allows at most {found['best']:.1f}%"
     for each in found["sweep"]:
         if published := _PUBLISHED_LOCALITY.get(each["threshold"]):
@@ -137,8 +140,9 @@ def _latency(details: dict[str, Any]) -> Iterator[Check]:
     yield Check("16", "recovery", [overload["recovery_rounds"]], "rounds", remark=remark)
     for each in details["short_tasks"]:
         subject = f"breaking point, {each['machines']:,} machines"
-        # If no tested task duration gave ideal response times, report the longest duration as a
-        # lower bound. It is far above the published value.
+        # The breaking point is the shortest task duration that still gives ideal response times. If
+        # no tested duration does, report the longest as a lower bound, which is far above the
+        # paper's value.
         ideal_s, remark = (
             each["ideal_s"] or each["points"][0][0],
             "" if each["ideal_s"] else "or more",

@@ -23,8 +23,8 @@ from frameworks.flow.core.policies.spread import Spread
 BURST: Final = 0.08
 SHORT_LOAD: Final = 0.8
 SHORT_JOB_TASKS: Final = 10
-# The task durations to test. 3.5 and 0.27 lie just below the published results, to show whether
-# those results are matched or beaten.
+# The task durations to test. 3.5 s and 0.27 s are slightly shorter than the paper's results, so
+# they show whether this scheduler beats those results or only matches them.
 DURATIONS_S: Final = (40, 20, 10, 5, 3.5, 2, 1, 0.5, 0.375, 0.27, 0.2, 0.1, 0.05, 0.02, 0.005)
 # A response time up to this multiple of the task duration counts as ideal.
 IDEAL: Final = 1.1

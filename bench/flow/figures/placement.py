@@ -39,8 +39,8 @@ LOCALITY_LOAD: Final = 0.9
 
 # Utilizations in percent. The highest is compared with the paper.
 UTILIZATIONS: Final = (30, 60, 80)
-# The fraction of tasks left out of the results, because they arrive while the cell is still
-# filling.
+# The fraction of tasks left out of the results, because they arrive while the simulated cluster is
+# still filling up.
 WARM_UP: Final = 0.25
 REQUEST_MBPS: Final = 5000.0
 TICK_S: Final = 0.1

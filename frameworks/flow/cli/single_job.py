@@ -44,7 +44,8 @@ def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
     job = Job(charged(spec_of(options), quiet=options["quiet"]))
     settings = settings_of(master or default_master(), job, options)
-    # Do not use the spare CPUs of GPU agents, because no policy can treat them as a last resort.
+    # Opt out of the spare CPUs on GPU agents. Those CPUs should be a last resort, which the flow
+    # policies cannot express.
     settings.framework.ClearField("uses_gpu_surplus")
     planner = Planner(load_policy(options["policy"]), options["role"], options["rack_attribute"])
     ports = Resources({"ports": job.spec.ports * MILLI} if job.spec.ports else {})
@@ -124,14 +125,14 @@ class FlowPlacement(SharedPlacement):
         return transaction
 
     def needs(self) -> list[Need]:
-        """Return the job's demand, avoiding agents that lack bandwidth or fail the policy."""
+        """Return the job's demand, excluding agents that lack bandwidth or the policy forbids."""
         planner, machines = self._planner, self._planner.machines
         if not len(rows := np.flatnonzero(planner.tasks.state != UNUSED)):
             return []
         closed = machines.usable & ~open_nodes(planner, int(rows[0]), time.monotonic())
         avoid = {machines.agents[node].id for node in np.flatnonzero(closed).tolist()}
-        # Leave out the agents that only this retry avoids, because `Job.needs` adds them for each
-        # retry separately.
+        # `avoid` was computed for the first task, so it includes agents that this task avoids after
+        # failures. Remove those, because `Job.needs` handles each retried task separately.
         return self._job.needs(avoid=avoid - planner.tasks.avoided.get(int(rows[0]), NO_AGENTS))
 
     def _update_table(self, limit: int, now_s: float) -> None:

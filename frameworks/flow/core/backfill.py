@@ -1,7 +1,7 @@
 """Choose where to reserve resources for large waiting tasks, and compute when they can start.
 
-This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). Amounts are scalars in
-thousandths.
+This is the reservation step of EASY backfilling (Lifka, JSSPP 1995). Resource amounts are in
+thousandths, so one CPU is 1000.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class Machine(NamedTuple):
     """An agent on which the waiting tasks could run.
 
     Attributes:
-        releases: The end time and resources of each running task whose exit can be awaited. An
+        releases: The end time and resources of each running task that may free resources. An
             unknown end time is infinity.
         running: How many of the job's tasks already run here. They count against `per_agent`.
     """
@@ -29,10 +29,12 @@ class Machine(NamedTuple):
 
 
 class HoldPlan(NamedTuple):
-    """The number of tasks to reserve resources for on each agent, and when all can start.
+    """A plan that reserves resources for waiting tasks.
 
-    `start_s` is -inf if the resources are free now, and infinity if a task without a known end must
-    finish first.
+    Attributes:
+        counts: The number of tasks to place on each agent.
+        start_s: When all of the tasks can start. This is -inf if they can start now, and infinity
+            if they must wait for a task with an unknown end time.
     """
 
     counts: Mapping[str, int]
@@ -62,9 +64,10 @@ def plan_hold(
 
 
 def _places(machine: Machine, each: Mapping[str, int], most: int) -> Iterator[tuple[float, float]]:
-    """Yield (start time, shortfall) for 1 to `most` tasks of size `each` on a machine.
+    """Yield (start time, shortfall) for placing 1, 2, ... `most` tasks on a machine.
 
-    The shortfall is the amount that is missing now, measured in tasks.
+    `each` is the size of one task. The shortfall is the amount of resources that is not free yet,
+    as a multiple of that size.
     """
     available = {name: machine.free.get(name, 0) for name in each}
     releases = iter(sorted(machine.releases, key=lambda release: release[0]))

@@ -73,8 +73,9 @@ def use_reservations(
 ) -> dict[str, Resources]:
     """Rewrite the tasks in a transaction to use the role's reserved resources first.
 
-    Return the claimed resources of each agent that has reservations. `others` holds this function's
-    results for the pending commits, which the cell state may not show yet.
+    Returns the resources that the tasks take from each agent that has reservations. `others` has
+    the same information for earlier, unconfirmed transactions. Their resources are treated as used,
+    because the cluster state may still show them as free.
     """
     agents = transaction.view.agents
     taken = {each: EMPTY for each in agent_ids if agents[each].free.has_reserved}

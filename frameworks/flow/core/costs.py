@@ -49,9 +49,9 @@ def fix_launch_costs(policy: Policy, tasks: TaskTable, rows: Ints) -> None:
 def record_passed(policy: Policy, tasks: TaskTable, placed: Ints, left: Ints, now_s: float) -> None:
     """Protect newly `placed` tasks from preemption by the waiting tasks that they overtook.
 
-    Fair sharing or a `Hold` can start a task before the older tasks in `left`. An older task would
-    then preempt it in the next round. To prevent that, each placed task is valued as highly as the
-    best waiting task of equal priority.
+    `left` has the tasks that are still waiting. Fair sharing or a reservation can start a new task
+    before an older one, which would then preempt the new task in the next round. To prevent that,
+    each placed task gets the highest value of any waiting task of the same priority.
     """
     best = np.zeros(tasks.priority.max(initial=0) + 1, np.int64)
     value = wait_costs(policy, tasks, left, now_s) - tasks.least_cost[left]

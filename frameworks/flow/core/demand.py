@@ -24,11 +24,11 @@ MAX_ENDED: Final = 100
 
 
 class Pace:
-    """Limits how often the queue declares its demand to the master.
+    """Limits how often the queue reports its resource demand to the master.
 
-    The demand includes running tasks. When a task ends, the master sees unmet demand and tries to
-    free resources until the next declaration. The demand is therefore declared early if many tasks
-    have ended.
+    The demand includes running tasks. Until the next report, the master therefore mistakes an ended
+    task for a waiting one, and tries to free resources for it. To limit that effect, the report is
+    sent early if many tasks have ended.
     """
 
     def __init__(self) -> None:

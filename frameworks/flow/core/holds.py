@@ -23,11 +23,12 @@ from frameworks.flow.core.preferences import reachable
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import WAITING, TaskTable
 
-# A `Hold` is abandoned if it keeps other tasks out this long while no more resources become free. A
-# repeated hold on the same machine may last as long as its task has waited, so that the hold
-# eventually outlasts long tasks.
+# A `Hold` reserves a machine for one waiting task. A hold with no known start time is abandoned if
+# it blocks other tasks for this long and no more resources become free. On a machine where that has
+# happened before, the timeout grows to the task's waiting time, so that long tasks can finish.
 PATIENCE_S: Final = 30.0
-# How many of the most promising machines get an exact start time estimate from their running tasks.
+# The number of best-ranked machines for which the task's start time is computed in detail, from the
+# tasks that run there.
 _CANDIDATES: Final = 8
 
 
@@ -38,7 +39,7 @@ class Hold:
     Attributes:
         start_s: When the task will fit, or infinity if that depends on a task without a time limit.
         filled: The largest fraction of the task's required resources that has been free so far.
-        idle_since_s: Since when the hold has kept other tasks out without `filled` growing.
+        idle_since_s: When the hold began to block other tasks. Reset whenever `filled` grows.
         new: Whether the hold began in this round. If so, tasks of equal priority may still use the
             resources.
     """
@@ -54,7 +55,10 @@ class Hold:
 
 
 class Holds:
-    """Manages the current `Hold`, and remembers the machines on which a hold was abandoned."""
+    """Reserves a machine for one waiting task at a time (a `Hold`).
+
+    Also remembers the machines on which a reservation was abandoned.
+    """
 
     def __init__(self, policy: Policy, machines: Machines, tasks: TaskTable) -> None:
         self._policy, self._machines, self._tasks = policy, machines, tasks
@@ -63,8 +67,8 @@ class Holds:
     def clear(self) -> None:
         """Reset all state. Call this when no task is waiting or the nodes are renumbered."""
         self._hold: Hold | None = None
-        # For each node: when a hold was abandoned there (or 0), and the resources that other
-        # frameworks held there at that time.
+        # By machine, `_stalled_s` is the time at which a `Hold` there was abandoned, or 0.
+        # `_foreign` has the resources that other frameworks were using there at that time.
         self._stalled_s: Floats = np.zeros(0)
         self._foreign: Ints = np.zeros((0, 0), np.int64)
 
@@ -77,9 +81,10 @@ class Holds:
         return hold if tasks.state[hold.row] == WAITING and not tasks.target[hold.row] else None
 
     def choose(self, left: Ints, chosen: Decisions, room: Ints, now_s: float) -> Hold | None:
-        """Choose which waiting task in `left` gets resources reserved, and on which machine.
+        """Choose a waiting task to reserve resources for, and the machine to reserve them on.
 
-        `room` has the free resources from before the placements in `chosen`.
+        `left` has the rows of the tasks that are still waiting. `room` has the resources that were
+        free before the placements in `chosen`.
         """
         tasks, previous = self._tasks, self.current
         if previous is not None and self._is_served(previous, chosen):
@@ -89,8 +94,8 @@ class Holds:
         rank = costs.wait_costs(self._policy, tasks, left, now_s) - tasks.worst_cost[left]
         rank = ints(rank - tasks.share_discount[left])
         if previous is not None:
-            # Rank the task that has the `Hold` first within its priority. Otherwise, a job whose
-            # tasks exit from the held machine would gain rank and take over the hold.
+            # Rank the previously chosen task first within its priority. Otherwise, as the reserved
+            # machine empties, the jobs that ran there would rise in rank and take the reservation.
             peers = tasks.priority[left] == tasks.priority[previous.row]
             rank[left == previous.row] = rank[peers].max(initial=0) + 1
         while len(left):
@@ -123,9 +128,9 @@ class Holds:
         tasks, total = self._tasks, self._machines.total[hold.node]
         own = self._used(tasks.machine == hold.node)[hold.node]
         foreign = (total - room[hold.node] - own).clip(0)
-        # The hold's task fits only if other frameworks' tasks leave. The master may refuse to
-        # preempt for this task, yet agree to preempt for the tasks that the hold keeps out. Count
-        # those excluded tasks as wanting the machine, so that the hold can time out.
+        # Check whether the task fits only after other frameworks' tasks are preempted. The master
+        # may never preempt for this task, although it would for the tasks that the hold blocks. If
+        # any task is blocked, let the hold's timeout run.
         if (total - foreign < tasks.needs()[tasks.shape[hold.row]]).any():
             wanted = wanted or not self.admits(hold, left, now_s).all()
         hold.idle_since_s = min(hold.idle_since_s, now_s) if wanted else math.inf
@@ -135,8 +140,9 @@ class Holds:
         return False
 
     def _outranks(self, hold: Hold, rows: Ints) -> Bools:
-        # Tasks of the same size as the hold's task may use the reserved resources, because the
-        # solver has already ranked them against that task.
+        # A task may use the reserved resources if its priority is high enough, or if it has the
+        # same size as the task that they are reserved for. The solver already ranks tasks of equal
+        # size.
         tasks = self._tasks
         least = tasks.priority[hold.row] + (not hold.new)
         found: Bools = (tasks.priority[rows] >= least) | (
@@ -193,9 +199,10 @@ class Holds:
         return True
 
     def _capacity(self, room: Ints) -> Ints:
-        """Return the resources that a `Hold` can expect to become free on each node.
+        """Return the resources of each machine that are free or can be expected to become free.
 
-        Tasks that outlasted an abandoned hold are assumed to keep running.
+        If a `Hold` on a machine was abandoned, the tasks that were running there at the time are
+        assumed never to end, unless they have a known time limit.
         """
         tasks, total = self._tasks, self._machines.total
         if self._foreign.shape != total.shape:

@@ -101,7 +101,10 @@ class Network:
         )
 
     def _row_arcs(self, usable: Bools) -> Arcs:
-        """Return the task arcs that an optimal flow may use. Each arc's tail is a row number."""
+        """Return the arcs that leave the task nodes, omitting any that an optimal flow cannot use.
+
+        Each arc's tail, its source, is given as the row number of the tasks.
+        """
         home, supply, own = self.home, self.supply, np.arange(len(self.home))
         running = np.flatnonzero(home != SINK)
         positions = ranges(self.first_arc, self.arc_count)

@@ -45,8 +45,8 @@ class Planner:
         self.tasks = TaskTable(self.machines)
         self.holds = Holds(policy, self.machines, self.tasks)
         self._avoided_until_s: Floats = np.zeros(0)
-        # For each machine that is being avoided, the shortest time limit of a task that the master
-        # refused there.
+        # The shortest time limit among the tasks that the master recently refused, by machine. A
+        # task with a shorter limit may still be accepted there.
         self._refused_s: dict[int, float] = {}
         self._traffic = Traffic()
         # Whether the latest round had slots to spare, so that the next probably has too.
@@ -110,7 +110,7 @@ class Planner:
         """Compute one scheduling round's decisions without applying them.
 
         If `reduce` is set, running tasks that provably would not move are left out of the flow
-        network. No task is placed on or removed from the machine `closed`.
+        network. `closed` is the node of a machine whose tasks must stay as they are, or 0 for none.
         """
         tasks, machines = self.tasks, self.machines
         ready, movable = self._ready(now_s), self.movable() & (not pinned)
@@ -161,14 +161,14 @@ class Planner:
         if not len(rows):
             return _NOTHING
         extra = Round(self.policy, self.machines, self.tasks, room, rows, ints(), now_s)
-        # Pass no cache key, so that the solver keeps the node prices that it cached for the main
-        # round.
+        # The solver caches node prices by key. Pass None as the key, so that this extra round does
+        # not overwrite the prices of the main round.
         return extra.decide(lambda network, _: solve(network, None))
 
     def _after(self, room: Ints, chosen: Decisions) -> Ints:
         """Return the free resources in `room` that remain after the `chosen` placements.
 
-        Tasks that are being killed free nothing yet.
+        The resources of tasks that are being killed still count as used.
         """
         sizes = self.tasks.needs()[self.tasks.shape[chosen.rows]]
         return ints((room - sum_by(chosen.machine, sizes, len(room))).clip(0))
@@ -193,8 +193,9 @@ class Planner:
         if not holds.keeps(hold, left, room, now_s, wanted=wanted) or not wanted:
             return chosen
         if (running & (arrives | (tasks.machine[chosen.rows] == node))).any():
-            # Preemptions and migrations depend on each other and cannot be undone one by one. Solve
-            # again without the held machine, unless a task of higher priority goes there.
+            # The round moves running tasks to or from the reserved machine. Such moves depend on
+            # each other and cannot be undone one by one. Solve again without that machine, unless a
+            # task of higher priority is placed there.
             if (arrives & (tasks.priority[chosen.rows] > tasks.priority[hold.row])).any():
                 return chosen
             kept = self.decide(now_s, solve, pinned=pinned, closed=node)
@@ -202,8 +203,8 @@ class Planner:
         there = np.zeros_like(room)
         there[node] = room[node]
         kept = kept.plus(self._place(left[holds.admits(hold, left, now_s)], there, now_s, solve))
-        # The tasks that lost their placement may fit on other machines, or in the unreserved part
-        # of the held machine.
+        # Try again to place the tasks that were turned away from the reserved machine. They may fit
+        # on other machines, or in that machine's unreserved resources.
         room[node] = there[node] if hold.row in kept.rows else (there[node] - needs).clip(0)
         for among in (~self.machines.due, self.machines.due):
             if among.any():
@@ -214,8 +215,8 @@ class Planner:
     def _backfill_avoided(self, chosen: Decisions, now_s: float, solve: Solve) -> Decisions:
         """Place short tasks on the machines where the master recently refused longer tasks.
 
-        The master may be reserving those machines for another framework, and still accept a task
-        that ends in time.
+        The master may have reserved those machines for another framework. It can still accept a
+        task that ends before the reservation begins.
         """
         until_s = self._avoided_until_s
         self._refused_s = {n: s for n, s in self._refused_s.items() if until_s[n] > now_s}
@@ -298,7 +299,8 @@ class Planner:
     def room(self, now_s: float, *, avoided: bool = False) -> Ints:
         """Return each node's free resources, minus those set aside for upcoming launches.
 
-        Machines passed to `avoid` count as full, unless `avoided` is set.
+        A machine that was recently passed to `avoid()` is reported as full. Set `avoided` to get
+        its actual free resources.
         """
         tasks = self.tasks
         room = self._unclaimed()

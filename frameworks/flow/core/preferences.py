@@ -104,9 +104,9 @@ def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -
 def _avoid(
     arcs: Preferences, rows: dict[int, int], machines: Machines, tasks: TaskTable
 ) -> Preferences:
-    """Replace the arcs of retried tasks with arcs that do not reach their avoided agents.
+    """Rewrite the arcs of retried tasks, so that none leads to an agent that the task must avoid.
 
-    `rows` maps the index of each affected `Demand` to one of its tasks.
+    `rows` maps the index of each affected group of tasks (`Demand`) to the row of one of its tasks.
     """
     parts, kept = [], np.ones(len(arcs.demand), bool)
     for demand, row in rows.items():
@@ -133,7 +133,7 @@ def _require_images(arcs: Preferences, demands: list[Demand], machines: Machines
 def _detour(
     arcs: Preferences, demand: int, avoided: Ints, parent: Ints
 ) -> tuple[Preferences, Bools]:
-    """Rewrite one `Demand`'s arcs to bypass the `avoided` machines.
+    """Rewrite the arcs of one group of tasks, so that no arc leads to an `avoided` machine.
 
     Returns the new arcs and a mask of the nodes that they reach.
     """
@@ -144,8 +144,8 @@ def _detour(
     closed = np.zeros(len(parent), bool)
     closed[avoided] = closed[parent[avoided]] = closed[CLUSTER] = True
     allowed = ~closed & (cost < MAX_COST)
-    # Replace an arc to the cluster, or to a rack with an avoided machine, with arcs to each allowed
-    # child node.
+    # An arc to the cluster node or to a rack reaches every machine below it. If that includes an
+    # avoided machine, use one arc to each allowed child node instead.
     nodes = np.flatnonzero(allowed & (closed[parent] | (direct < MAX_COST)))
     return Preferences(np.full(len(nodes), demand), nodes, cost[nodes]), allowed
 

@@ -70,8 +70,8 @@ class Queue:
         self._table = planner.tasks
         self._retries = Retries(planner)
         self._of_row: dict[int, Task] = {}
-        # The transactions that await a result. Their resources are tracked only on agents that have
-        # reservations.
+        # The transactions that the master has not answered yet. The resources that they claim are
+        # recorded only for agents with reserved resources.
         self._open = OpenCommits(prefix, MAX_OPEN_COMMITS)
         self._changed: dict[Task, None] = {}
         self._finished: list[Job] = []

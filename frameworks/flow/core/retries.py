@@ -17,8 +17,8 @@ from mesos_py.scheduler.avoidance import REVIEW_S, Avoidance
 @dataclass(slots=True)
 class _Failures:
     avoidance: Avoidance = field(default_factory=Avoidance)
-    # When to next recompute the agents that the job's retries avoid. The tasks in `recent` are
-    # updated sooner.
+    # When to next recompute which agents each retry in the job must avoid. Tasks that have just
+    # failed are listed in `recent`, and are updated without waiting for this time.
     review_s: float = -math.inf
     recent: list[Task] = field(default_factory=list)
 
@@ -67,9 +67,10 @@ class Retries:
         suitable = {machines.agents[node].id for node in nodes.tolist()}
         occupied = {table.agent_ids[task.row] for task in tasks}
         for task in waiting:
-            # Decide whether the retry may wait indefinitely for agents that the job's other tasks
-            # occupy. If no task has ended yet, those tasks may be servers that never exit, so only
-            # the last retry waits. `mesos-py run` has the same rule.
+            # A retry prefers agents where it has not failed, even if the job's other tasks occupy
+            # them. Let it wait indefinitely for those agents only if it is the last retry or some
+            # task has ended. Otherwise, the other tasks may be servers that never exit. `mesos-py
+            # run` has the same rule.
             patient = task.attempt == job.spec.retries or job.unfinished < job.spec.instances
             busy = occupied if patient else ()
             table.avoid(task.row, avoidance.avoided(task.index, now_s, suitable, busy))

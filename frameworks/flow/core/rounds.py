@@ -138,8 +138,8 @@ class Round:
         if self._tasks.share_offset and running is not _NONE:
             own, rivals = self._rows[waiting], self._rivals(shape)
             penalty = migration_penalty(self._tasks, own, rivals, int(free.sum()))
-            # Make both staying and waiting cheaper for running tasks. Migration becomes relatively
-            # more expensive, while the cost of preemption is unchanged.
+            # A running task can stay, be preempted or migrate. Lowering the costs of the first two
+            # options equally penalizes only migration.
             self._home_cost[running] -= penalty
             self._wait_cost[running] -= penalty
         occupied = np.bincount(self._home[running], minlength=len(free))
@@ -163,7 +163,11 @@ class Round:
         self._move(replace(network, slots=slots), members, solve, shape)
 
     def _rivals(self, shape: int) -> Ints:
-        """Return the rows of the unplaced tasks of other sizes that had a free slot available."""
+        """Return the tasks that compete with tasks of size `shape` for free resources.
+
+        These are the rows of waiting tasks of other sizes that had a free slot, but have not been
+        placed.
+        """
         rivals = self._had_slot & (self._place[: self._waiting] == SINK)
         rivals[self._slices[shape][0]] = False
         return self._rows[np.flatnonzero(rivals)]

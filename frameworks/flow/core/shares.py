@@ -1,8 +1,9 @@
 """Fair sharing between jobs of equal priority, as a discount on the cost of waiting.
 
-The more resources a job would already hold when a task starts, the cheaper it is to leave that task
-waiting. Shares are rounded to levels that are 9% apart, so that the identical tasks of a large job
-still merge into a few nodes of the flow network.
+The solver pays a cost for each task that it leaves waiting. That cost is discounted by the share
+that the task's job would already hold, so jobs with smaller shares go first. Shares are rounded to
+levels that are 9% apart, so that the identical tasks of a large job still merge into a few nodes of
+the flow network.
 """
 
 from __future__ import annotations
@@ -47,11 +48,12 @@ def update_shares(
     size = _dominant_shares(machines, tasks)
     held = (launched[job] + sums_before(job, np.ones_like(job))) * size[shape] / size[shapes].min()
     level = ints(np.minimum(np.ceil(_LEVELS_PER_DOUBLING * np.log2(1 + held)), MAX_LEVEL))
-    # Cap the effect of waiting time below one share level. Once a job holds resources, waiting time
-    # then only breaks ties between jobs with similar shares.
+    # `level` is the job's share on a logarithmic scale. Discount any cost for waiting time that
+    # exceeds one level. For a job that holds resources, waiting time then only breaks ties within a
+    # level.
     excess = np.maximum(costs.age_costs(policy, tasks, rows, now_s) - (LEVEL_COST - 1), 0)
-    # Express share levels relative to the last task that gets a slot. Costs then stay stable, so
-    # the solver can reuse its prices in the next round.
+    # Shift the levels so that the last task to get a slot is in the middle of the range. This keeps
+    # costs stable between rounds, so the solver can reuse its node prices.
     rank = level - ints(tasks.priority[rows]) * (MAX_LEVEL + 1)
     last = min(max(int(free.sum()) for free in slots.values()), len(rows) - 1)
     cutoff = np.partition(rank, last)[last] % (MAX_LEVEL + 1)
@@ -74,8 +76,9 @@ def migration_penalty(tasks: TaskTable, waiting: Ints, rivals: Ints, free_slots:
     spare = free_slots - np.count_nonzero(anywhere)
     if spare > np.count_nonzero(tasks.max_saving.take(rivals) < MAX_COST):
         return 0
-    # A waiting task that needs specific machines could force a migration just because its job has a
-    # lower share. Allow such a migration only if a slot might otherwise stay idle.
+    # A waiting task that can run only on specific machines could push a running task off them, just
+    # because its own job has a lower share. Prevent that with a high penalty, unless there are
+    # spare slots that might otherwise stay idle.
     tied = ~anywhere & (tasks.arc_count.take(waiting) > 0)
     return tasks.share_offset if spare <= 0 and tied.any() else LEVEL_COST
 
@@ -89,7 +92,7 @@ def _dominant_shares(machines: Machines, tasks: TaskTable) -> Floats:
 
 
 def _savings(machines: Machines, tasks: TaskTable, waiting: Ints, slots: dict[int, Ints]) -> Ints:
-    """Return the cost that each waiting task would save on its best free slot.
+    """Return how much cheaper each waiting task's best free slot is than its worst placement.
 
     Within a job, the task with the largest saving is placed first.
     """

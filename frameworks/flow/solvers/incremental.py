@@ -19,25 +19,27 @@ from frameworks.flow.solvers.subnetwork import CLOSED, COST, HEAD, TAIL
 
 _MIN_CANDIDATES: Final = 200
 _SAMPLE: Final = 16
-# The previous round's prices are lowered only if they exceed the estimate by more than this.
-# Smaller differences come from data locality, which the old prices reflect better.
+# The solver reuses the previous round's node prices, and lowers them only if they exceed the
+# `_marginal_value` estimate by more than this. Smaller differences come from data locality, which
+# the old prices reflect better.
 _MIN_DROP: Final = 10_000
 
 
 def solve(
     network: Network, prices: Ints, stop: Bools | None = None, max_phases: int = INFINITE
 ) -> Solution | None:
-    """Return an optimal flow, or None after `max_phases` or if another thread sets `stop[0]`.
+    """Return a minimum-cost flow for the network.
 
-    `prices` holds the node potentials to start from. It may be empty, or belong to a network with
+    Returns None if `max_phases` phases are not enough, or if another thread sets `stop[0]`.
+    `prices` holds the node potentials to start from. It may be empty, or come from a network with
     fewer nodes.
     """
     stop = np.zeros(1, bool) if stop is None else stop
     part = _Subnetwork(network, prices)
     pressure, repairs = part.priced_vacancies, 0
     crowded = bool(network.supply.sum() > network.slots.capacity.sum())
-    # In a small network, another iteration of this loop is cheaper than predicting which tasks will
-    # move.
+    # Predict which tasks will move only if the network is large or crowded. Otherwise, an extra
+    # iteration of the loop below is cheaper than the prediction.
     large = len(network.supply) > _SAMPLE * _MIN_CANDIDATES
     while True:
         best, waiting = part.sweep(with_waiting=crowded)
@@ -73,7 +75,10 @@ def _smallest(slack: Ints, count: int) -> Ints:
 
 
 def _marginal_value(network: Network) -> int:
-    """Estimate what a slot is worth to the first task left waiting, or return `INFINITE`."""
+    """Estimate the value of one more slot to the best task that will not get a free slot.
+
+    Returns `INFINITE` if no slot is free, or if all waiting tasks fit.
+    """
     free = max(int(network.slots.capacity.sum() - network.home_load[CLUSTER:].sum()), 0)
     if not 0 < free < network.home_load[SINK]:
         return INFINITE
@@ -101,21 +106,21 @@ class _Subnetwork:
         self._machines = slots[0]
         self._price = subnetwork.starting_prices(n.parent, self._machines, prices, 0)
         # If the previous round's prices are far too high, lower them all at once. `kernel.repair`
-        # would lower them machine by machine, which pulls most tasks into the subnetwork.
+        # would lower them machine by machine, and would have to reconsider most tasks to do so.
         floor = int(prices[CLUSTER]) if len(prices) else 0
         if _MIN_DROP < floor < CLOSED and (drop := floor - _marginal_value(n)) > _MIN_DROP:
             self._price = subnetwork.starting_prices(n.parent, self._machines, prices, drop)
         self._spare, self._kept, self.priced_vacancies = subnetwork.survey(
             n.parent, slots, n.home_load, self._price
         )
-        # The tails of these arcs are positions in `rows`.
+        # One column per arc. An arc's tail, its source node, is stored as an index into `rows`.
         self._arcs: Ints = np.empty((4, 0), np.int32)
         self.rows = self._flow = ints()
         self._cost = 0
         if len(overfull := np.flatnonzero(self._spare.take(n.home) < 0)):
             self.add(overfull)
-        # If the starting prices are consistent with the machines' load, the first `sweep` may prove
-        # that no task needs to move.
+        # Whether the subnetwork's flow is optimal. If the starting prices already match the
+        # machines' load, this is true from the start, and `repair` may never have to run.
         self.solved = not (len(overfull) or self.priced_vacancies or n.slots.cost.any())
 
     def sweep(self, *, with_waiting: bool) -> tuple[Ints, Ints]:
@@ -127,7 +132,10 @@ class _Subnetwork:
         return best, waiting
 
     def add(self, rows: Ints) -> None:
-        """Add task rows to the subnetwork, so that they can move. Each row must be new."""
+        """Add groups of tasks (rows) to the subnetwork, so that the solver can move them.
+
+        `rows` must not contain duplicates or rows that were added before.
+        """
         arcs, flow = subnetwork.row_arcs(
             self._columns, self._preferences, compact(self._network.supply), rows, self._price
         )
@@ -138,7 +146,7 @@ class _Subnetwork:
         self.rows = np.concatenate([self.rows, rows])
 
     def repair(self, stop: Bools, max_phases: int) -> int:
-        """Make the flow optimal for the active rows; see `kernel.repair`."""
+        """Solve the subnetwork, starting from its current flow. See `kernel.repair`."""
         n, own, nodes = self._network, self._arcs, np.flatnonzero(self._kept)
         tasks = ints(n.supply[self.rows])
         below, number = subnetwork.machine_arcs(

@@ -262,9 +262,10 @@ def repair(
     stop: Bools,
     max_phases: int,
 ) -> int:
-    """Turn any flow and prices into optimal ones, in place. The problem must be feasible.
+    """Update `flow` and `price` in place until they are a minimum-cost solution.
 
-    Returns the number of phases, or -1 after `max_phases` or if another thread sets `stop[0]`.
+    Any starting values work, but the problem must be feasible. Returns the number of phases used.
+    Returns -1 if `max_phases` is reached, or if another thread sets `stop[0]`.
     """
     tail, head, capacity, cost = arcs
     start, edges, twin, edge_of = _build(tail, head, capacity, cost, len(price))

@@ -1,9 +1,9 @@
 """Build the incremental solver's subnetwork, and map its prices back to the whole network.
 
 Most machines can be reached only through their rack, because no task in the subnetwork has an arc
-to them. If their slots cost nothing, they are interchangeable, and one arc from the rack to the
-sink replaces them all. The kernel's work then depends on the number of tasks that may move, not on
-the size of the cluster.
+to them. If their slots cost nothing, these machines are interchangeable, and one arc from the rack
+to the sink replaces them all. The solver's work then depends on the number of tasks that may move,
+not on the size of the cluster.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ def survey(
 ) -> tuple[Ints, Bools, int]:
     """Summarize the free capacity of the flow network.
 
-    Returns three values. The first is each node's number of spare slots, where a rack has the sum
-    of its machines. The second is a mask of the nodes that cannot be merged into their rack. The
-    third counts the priced vacancies: free slots that cost less than their machine's price.
+    Returns:
+        The number of spare slots of each node. A rack's number is the sum over its machines.
+        A mask of the nodes that must stay separate when machines are merged into their racks.
+        The number of free slots that cost less than their machine's price ("priced vacancies").
     """
     machines, capacity, cost = slots
     spare, kept = -load, np.zeros(len(parent), np.bool_)
@@ -69,9 +70,10 @@ def survey(
 def row_arcs(
     columns: tuple[Ints, ...], preferences: tuple[Ints, Ints], supply: Ints, rows: Ints, price: Ints
 ) -> tuple[Ints, Ints]:
-    """Return the arcs from the task `rows` to nodes with slots, and an initial flow on them.
+    """Build the outgoing arcs of the tasks in `rows`, and return them with an initial flow.
 
-    The flow keeps each task in its current place. Arc tails are indexes into `rows`.
+    The initial flow leaves each task where it is. An arc's tail, its source, is an index into
+    `rows`.
     """
     home, home_cost, wait_cost, first_arc, arc_count, _ = columns
     heads, costs = preferences
@@ -136,7 +138,8 @@ def expand_prices(
         if number[machine]:
             own[slot] = solved[number[machine]]
         else:
-            # A full machine gets no flow from its rack, so it may keep a higher price.
+            # A machine outside the subnetwork gets its rack's price. A full machine accepts no
+            # flow, so it keeps its old price if that is higher.
             own[slot] = max(solved[number[parent[machine]]], 0 if spare[machine] else old[machine])
     return _node_prices(parent, machines, own)
 

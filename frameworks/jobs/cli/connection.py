@@ -20,18 +20,18 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Iterator[JobClient]:
-    """Open a `JobClient` that retries during a leader election, unless --timeout was given.
+    """Open a `JobClient` that retries its requests during a leader election.
 
-    Set `polls` to disable the retries. A polling caller retries by itself, so that it can report an
-    outage and be interrupted.
+    An explicit --timeout also limits how long the client retries. Set `polls` to disable the
+    retries. A polling caller retries by itself, so that it can report an outage and be interrupted.
     """
     from frameworks.jobs.client import JobClient
     from mesos_py.election import ELECTION_TIMEOUT_S
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-    # Allow retries even with --timeout. A healthy job scheduler can also ask the client to retry,
-    # for example while a dry run loads the agents.
+    # An explicit --timeout limits the retries but does not disable them. Even a healthy job
+    # scheduler can ask the client to retry, for example while it loads the agents for a dry run.
     election_s = 0.0 if polls else ELECTION_TIMEOUT_S if waits else timeout_s
     with (
         contextlib.nullcontext() if polls else naming_the_default(master),

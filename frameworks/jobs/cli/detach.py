@@ -139,7 +139,8 @@ def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry
 def _without_room(reason: str, limit_s: float | None) -> str:
     """Return the message for a job that does not fit on the free resources.
 
-    The message is tentative, because only the master knows whether it will pause other tasks.
+    The message says only that the job "may" start, because the client cannot know whether the
+    master will pause other tasks for it.
     """
     if not _LACKS_CPUS.search(reason):
         return f"waiting: {reason}"

@@ -116,7 +116,7 @@ def _duration(run: Row) -> str:
 
 
 def _run_age(run: Row) -> str:
-    # Use the start time, because a repeated run starts long after its scheduled time.
+    # Measure the age from the actual start, because a rerun starts long after its scheduled time.
     has_run = run["state"] not in ("missed", "skipped")
     return output.age(run["start_time"], time.time()) if has_run else ""
 

@@ -67,7 +67,7 @@ class Cache:
 
     @contextlib.contextmanager
     def pin_layers(self, ids: Collection[str]) -> Iterator[None]:
-        """Keep the layers that a pull builds on, even if their images are removed."""
+        """Keep layers from being deleted while a pull uses them, even if their images go away."""
         self._pinned_layers += Counter(ids)
         try:
             yield
@@ -103,8 +103,8 @@ class Cache:
         await in_thread(self.directory.save, record, staging)
         used_at = self.catalog.used_at.get(record.digest, time.time())
         self.catalog.put(record, used_at)
-        # The time of last use is stored as a modification time, which the write has just
-        # overwritten.
+        # The time of last use is stored on disk as an mtime. Saving the record changed that mtime,
+        # so schedule it to be set again.
         self._unsaved_uses[record.digest] = used_at
         return record
 

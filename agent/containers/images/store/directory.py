@@ -29,8 +29,8 @@ log = logs.get("agent.images")
 
 FORMAT: Final = 2
 _RECORD: Final = "image.json"
-# The layer list is written once, in its own file, so that a damaged record cannot cause layers in
-# use to be deleted.
+# The list of an image's layers. It is written once and kept separate from image.json, so that
+# layers in use are not deleted if image.json is damaged.
 _LAYERS: Final = "layers.json"
 _DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
 
@@ -119,18 +119,21 @@ class StoreDirectory:
             content = json.loads((path / _RECORD).read_bytes())
             record = _decode(bare, content)
         except (OSError, *_DAMAGED) as error:
-            # Keep the files, which a container may still use. `bare` grants nobody access to the
-            # image, so the next launch pulls again.
+            # Keep the files, because a container may still use them. The `bare` record does not
+            # authorize anyone to use the image, so the next launch pulls the image again.
             log.warning("damaged image record", path=str(path), error=error)
             return bare
-        if "tenants" not in content:  # format 1
+        if "tenants" not in content:  # Upgrade a record from version 1 of the store's format.
             record = replace(record, config=format1.complete_config(path, record.config))
             with contextlib.suppress(OSError):  # the next start tries again
                 self.save(record)
         return record
 
     def link_old_blobs(self, wanted: Collection[Path], donors: Iterable[Record]) -> set[Path]:
-        """Hard-link `wanted` blobs from images in store format 1, and return the linked paths."""
+        """Hard-link blobs from old images to the `wanted` paths, and return the linked paths.
+
+        Only `donors` in version 1 of the store's format still have their blobs.
+        """
         found: set[Path] = set()
         for image in (self.path(each.digest) for each in donors if not each.layers):
             for path in set(wanted) - found:

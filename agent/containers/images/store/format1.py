@@ -1,4 +1,7 @@
-"""Images from store format 1, which have one flattened tree and an OCI layout of their blobs."""
+"""Read images that were stored in version 1 of the image store's format.
+
+Such an image has a single flattened root file system, and keeps its blobs in an OCI layout.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ def blob_path(image: Path, digest: str) -> Path:
 
 
 def complete_config(image: Path, config: ImageConfig) -> ImageConfig:
-    """Add the settings that format 1 did not record, from the image's own configuration. Blocks."""
+    """Return `config` with the VOLUME and STOPSIGNAL that the old format did not record. Blocks."""
     try:
         # skopeo changed the digests when it converted the image to OCI format, so look them up in
         # index.json.

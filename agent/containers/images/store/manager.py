@@ -57,7 +57,7 @@ class _Pull:
     proof: Proof
     login: Login | None
     task: asyncio.Task[Image] = field(init=False)
-    # Empty until the manifest has arrived.
+    # The image's digest, or "" until the manifest has been downloaded.
     digest: str = ""
     # Set when a newer pull of the same name has stored its result.
     superseded: bool = False
@@ -261,7 +261,8 @@ class ImageStore:
     ) -> Image:
         """Start or join a shared pull, and return its image.
 
-        The pull stops pinning the image on return, so the caller must pin it before the next await.
+        The caller must pin the image before its next `await`, or the image could be
+        garbage-collected.
         """
         pull = self._joinable.get((requester.tenant, proof))
         # A `fresh` request cannot join a pull that has already resolved the tag, because the tag
@@ -322,7 +323,8 @@ class ImageStore:
         proof = replace(pull.proof, source=resolved.source_digest)
         started = time.monotonic()
         async with self._puller.staged(resolved, proof, pull.login, requester) as (record, staging):
-            # A slow pull must not move a tag back.
+            # Pulls that resolved this tag earlier may finish later. Mark them, so that they do not
+            # point the tag back to an older image.
             for each in earlier:
                 each.superseded = True
             if pull.superseded:

@@ -124,9 +124,10 @@ class Puller:
         """Wait for running pulls that fetch the same data.
 
         If several pulls of one tenant lack the same base layer, they run one at a time, so the
-        layer is downloaded once. A pull waits for another tenant's data only on the `_Group` lock.
-        That wait is harmless, because the lock's holder is in no other queue and sends the same
-        requests that the waiting pull would send.
+        layer is downloaded once.
+
+        Pulls of different tenants share only the `_Group` lock. Waiting for that lock loses no
+        time, because its holder is already making the requests that the waiting pull would make.
         """
         reusable = self._cache.catalog.reusable_layers([each.id for each in sources], job.proof)
         base = sources[min(len(reusable), len(sources) - 1)].id
@@ -188,7 +189,8 @@ def _work_dir(staging: Path, source: LayerSource) -> Path:
 def _distribute(staging: Path, sources: Sequence[LayerSource]) -> None:
     """Hard-link each blob into the work directory of every layer that uses it.
 
-    An image can repeat a blob, and the links keep the blob until its last use.
+    Several layers can use the same blob. With one link per layer, the blob's space is freed only
+    after the last of those layers is done with it.
     """
     for each in sources:
         (work := _work_dir(staging, each)).mkdir()

@@ -92,15 +92,15 @@ class StagingArea:
                 self._active.remove(staging)
 
     async def supervise(self, staging: Staging, work: Awaitable[None]) -> None:
-        """Run one step of a pull, and abort it if the disk fills and `_blame` selects the pull."""
+        """Run one step of a pull. Abort it if the disk fills and this pull is the main cause."""
         await watched(work, self._watch_space(staging))
         await self.wait_for_space(staging)
 
     async def wait_for_space(self, staging: Staging) -> None:
-        """Wait while the disk is full. Raise OSError if `_blame` selects this pull to abort."""
+        """Wait while the disk is full. Raise OSError if this pull must be aborted to free space."""
         while True:
-            # List the pulls before checking the disk. Otherwise, if the pull that filled the disk
-            # ended in between, another pull would be failed in its place.
+            # List the pulls before checking the disk. In the opposite order, the pull that filled
+            # the disk could finish between the two steps, and the wrong pull would be aborted.
             rivals = list(self._active)
             if not (await in_thread(self._directory.space)).is_full():
                 return
@@ -113,8 +113,8 @@ class StagingArea:
         """Choose the pull to abort on a full disk, and mark other tenants' pulls as `displaced`."""
         for each in rivals if len(rivals) > 1 else ():
             size = await in_thread(disk_usage, each.path)
-            # Compare peak sizes, so that no second pull fails while the failed pull's files are
-            # being deleted.
+            # Compare peak sizes. An aborted pull shrinks as its files are deleted, so comparing
+            # current sizes would abort a second pull.
             each.peak_bytes = max(each.peak_bytes, size)
         culprit = rivals[greediest([(each.tenant, each.peak_bytes) for each in rivals])]
         for each in rivals:

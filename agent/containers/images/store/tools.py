@@ -28,8 +28,8 @@ _PACKAGES: Final = {"skopeo": "skopeo", "umoci": "umoci", "setpriv": "util-linux
 # The environment variables that the tools inherit. Any others could point skopeo to root's
 # credentials.
 _INHERITED: Final = re.compile(r"PATH|SSL_CERT_(FILE|DIR)|(?i:(https?|no)_proxy)")
-# Kill the tool when the agent dies. The shell checks the parent's PID, in case the agent died
-# before setpriv requested the signal.
+# The setpriv arguments that kill a tool when the agent dies. The shell command checks that the
+# agent is still the parent, in case it died before --pdeathsig took effect.
 _TETHER: Final = ("--pdeathsig", "KILL", "/bin/sh", "-c", '[ "$PPID" = "$0" ] && exec "$@"')
 # The environment variables that a Python subprocess may need in order to start.
 _FOR_PYTHON: Final = re.compile(r"PYTHON\w+|LD_LIBRARY_PATH")
@@ -102,7 +102,7 @@ class Tools:
             policy = json.loads((own if own.exists() else _POLICY).read_bytes())
             scopes = [policy["default"], *policy.get("transports", {}).get("docker", {}).values()]
         except (OSError, ValueError, LookupError, TypeError, AttributeError):
-            return False  # skopeo explains what is wrong
+            return False  # Let skopeo check the policy and report the error.
         return all(each == [{"type": "insecureAcceptAnything"}] for each in scopes)
 
     async def unpack(

@@ -1,8 +1,9 @@
 """The program that unpacks one layer: `unpack UMOCI DIFF_ID MAX_BYTES LOWER_LAYER...`.
 
 It turns the file BLOB in its working directory into the directory TREE. umoci extracts the layer
-onto an overlay of the lower layers, with TREE as the upper directory. The kernel therefore writes
-the whiteouts, and copies up implicit parent directories and the targets of hard links.
+onto an overlay of the lower layers, with TREE as the upper directory. This way, overlayfs itself
+records deleted files as whiteouts, and copies missing parent directories and hard link targets from
+the lower layers.
 """
 
 from __future__ import annotations
@@ -25,8 +26,8 @@ EXIT_TOO_LARGE: Final = 27
 _CLONE_NEWNS: Final = 0x20000
 _RSLAVE: Final = 0x84000
 _BLOBS: Final = Path("oci/blobs/sha256")
-# Disable the overlayfs features that would make TREE depend on the inodes of lower layers, or on
-# options of later mounts.
+# Overlayfs options that keep the unpacked layer self-contained. With these features on, the layer
+# would refer to inodes in lower layers, or work only with certain mount options.
 _SELF_CONTAINED: Final = ("index=off", "metacopy=off", "redirect_dir=off")
 
 

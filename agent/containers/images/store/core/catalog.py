@@ -12,21 +12,23 @@ from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import Reference
 
 ANONYMOUS: Final = ""
-# The maximum number of `Proof` entries per image, since every short-lived registry token adds one.
-# Dropping an entry only costs another manifest request.
+# The maximum number of (name, credentials) pairs to remember per image. Short-lived registry tokens
+# would otherwise grow the list forever. Forgetting a pair only costs one more manifest request.
 MAX_PROOFS: Final = 256
 
 
 @dataclass(frozen=True)
 class Proof:
-    """Evidence that a set of credentials may read an image, because a registry served it.
+    """A record that a registry served an image to a set of credentials.
 
-    `reference` is the requested image name, and `login` is the fingerprint of the credentials.
+    The record proves that these credentials may read the image. `reference` is the requested image
+    name, and `login` is a salted hash of the credentials.
     """
 
     reference: Reference
     login: str
-    # The digest of the index or manifest that was served. Store format 1 did not record it.
+    # The digest of the index or manifest that the registry returned. Empty in records from version
+    # 1 of the store's format.
     source: str = field(default="", compare=False)
 
     def at(self, digest: str) -> Proof:
@@ -59,10 +61,11 @@ class Record:
     tenants: tuple[str, ...] = ()
 
     def is_readable_with(self, proof: Proof) -> bool:
-        """Return whether the credentials in `proof` could also download this image's blobs.
+        """Return whether a pull with the name and credentials in `proof` may reuse this image.
 
-        A matching manifest from another repository is not enough, because anyone can serve a
-        manifest that names these blobs.
+        That is the case if the image was pulled anonymously, with the same credentials, or from the
+        same repository. A matching manifest alone is not enough, because anyone can serve a
+        manifest that names this image's blobs.
         """
         return any(
             each.login in (ANONYMOUS, proof.login)
@@ -71,7 +74,10 @@ class Record:
         )
 
     def names(self) -> Iterator[Proof]:
-        """Yield the image's lookup keys: each `Proof` by its original name and by digest."""
+        """Yield each (name, credentials) pair under which this image can be looked up.
+
+        Every recorded name is also yielded in its REPOSITORY@DIGEST forms.
+        """
         for each in self.proofs:
             yield from (each, each.at(self.digest), each.at(each.source or self.digest))
 
@@ -86,7 +92,10 @@ class Record:
         return replace(self, proofs=(*self.proofs, proof)[-MAX_PROOFS:])
 
     def untagged(self, proof: Proof) -> Record:
-        """Return a copy that grants `proof` access by digest only, because its tag has moved."""
+        """Return a copy of the record in which the tag in `proof` is replaced by its old digest.
+
+        Use this when the tag has moved to another image. This image stays accessible by digest.
+        """
         rest = replace(self, proofs=tuple(each for each in self.proofs if each != proof))
         return rest.with_proof(proof.at(self.source_digest(proof)))
 
@@ -165,8 +174,9 @@ class Catalog:
     ) -> Record | None:
         """Return the least recently used image of the tenant that uses the most space.
 
-        `incoming` has the bytes that tenants are about to add. An image with several tenants counts
-        for the tenant that uses the least space. Pinned and excluded images are never chosen.
+        `incoming` has the bytes that tenants are about to add. An image that several tenants share
+        is ranked by whichever of them uses the least space. Pinned and excluded images are never
+        chosen.
         """
         kept = {*pinned, *(each.digest for each in excluded)}
         candidates = (
@@ -184,6 +194,6 @@ class Catalog:
         return min(candidates, key=rank, default=None)
 
     def _charged(self, record: Record) -> set[str]:
-        # Store format 1 recorded no tenants. Charge such an image to a placeholder tenant until
-        # someone launches it.
+        # An image that was stored in the old format (version 1) has no recorded tenants. Charge it
+        # to a placeholder tenant until someone launches it.
         return self.tenants[record.digest] or {""}

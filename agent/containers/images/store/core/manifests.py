@@ -41,7 +41,10 @@ class ImageConfig:
 
 @dataclass(frozen=True)
 class Blob:
-    """A file in a registry, with its declared size. A foreign layer may be at `urls` instead."""
+    """A file in a registry, with its declared size.
+
+    `urls` lists other download locations for a layer that the registry may not host itself.
+    """
 
     digest: str
     size: int
@@ -131,8 +134,8 @@ def parse_layers(manifest: Manifest, config: bytes) -> list[LayerSource]:
         raise InvalidValue("rootfs.diff_ids", len(diff_ids), reason)
     chain, found = hashlib.sha256(), []
     for diff_id, blob in zip(diff_ids, manifest.layers, strict=True):
-        # Unlike an OCI chain ID, the ID of the first layer is also a hash of its diff ID.
-        # Otherwise, a crafted layer could have the same ID as a stack of layers.
+        # Hash every diff ID, including the first, which an OCI chain ID uses unhashed. Otherwise, a
+        # crafted single layer could have the same ID as a stack of layers.
         chain.update(f"{_digest('rootfs.diff_ids[]', diff_id)} ".encode())
         found.append(LayerSource(chain.hexdigest(), diff_id, blob))
     return found

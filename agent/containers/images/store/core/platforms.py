@@ -33,8 +33,8 @@ class Platform:
 def platform_of(machine: str, cpu_flags: Collection[str] = ()) -> Platform:
     """Return the image platform for a CPU.
 
-    Lower x86-64 levels are preferred, so that a gang's members run the same build on different
-    CPUs.
+    Variants for older x86-64 CPUs are preferred, such as v1 over v3. The tasks of a gang then run
+    the same build even if their hosts have different CPUs.
     """
     architecture, baseline = _BASELINES.get(machine, (machine, ("",)))
     variants = list(baseline)

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-# Pulls leave this much free for running tasks and the checkpoint, or _RESERVED_FRACTION of the disk
-# if that is less.
+# The space and inodes that image pulls must leave free for running tasks and the checkpoint. On a
+# small disk, both are capped at _RESERVED_FRACTION of the capacity.
 _RESERVED_BYTES: Final = 2**30
 _RESERVED_INODES: Final = 50_000
 _RESERVED_FRACTION: Final = 0.05
