@@ -324,7 +324,7 @@ def command(master: str | None, **options: Any) -> int:
       mesos-py run --upload data ./job.sh            # a local script and its data
       mesos-py run --detach --retry 3 ./train.sh     # continues after you log out
       mesos-py run --image python:3.13 -- python -V  # in a container
-      mesos-py run -it --cpus 4                      # an interactive shell
+      mesos-py run -it --cpus 2                      # an interactive shell
 
     A single argument runs in a shell ('sleep 1 && date'); several are executed directly (-- date
     +%s). Each instance gets MESOS_PY_INSTANCE (0, 1, ...) and MESOS_PY_INSTANCES in its
