@@ -146,7 +146,7 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
     name = next(exceeded, scarcest)
     amounts = f"{name}:{milli_text(share[name])}"
-    if not verdict.is_entitled:
+    if not verdict.is_entitled and "early" not in verdict.refusals:
         text = f"it would exceed its user's share ({amounts}), so it waits for tasks to end"
         if any(held.values()):
             text += " (with a higher --priority, it would preempt the user's own tasks)"
@@ -155,7 +155,8 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         return held_back
     within = f"it is within its user's share ({amounts})"
     if "early" in verdict.refusals:
-        return f"{within}, and tasks are about to be preempted for it"
+        text = "tasks are about to be preempted for it"
+        return f"{within}, and {text}" if verdict.is_entitled else text
     if "protected" in verdict.refusals:
         ripe_s = min(wait.entitled_s, done.model.now_s) + policy.options.fair_share_wait_s
         text = f"{within}, but the tasks in its way are not cheap to preempt"

@@ -74,6 +74,15 @@ def test_reason_names_a_services_minimum(cost):
     assert "its minimum of ready instances" in why(waiting(cost=cost, service="web"))
 
 
+def test_reason_announces_a_preemption_of_the_users_own_lower_priority_work():
+    h = waiting(revocation_patience_s=5.0)
+    h.framework("second", "hog", user="hog", needs=(need("cpus:1", role="hog", priority=1),))
+    h.remove_framework("f")
+    text = why(h, "second")
+    assert "about to be preempted" in text
+    assert "--priority" not in text
+
+
 def test_reason_says_that_revocation_is_off():
     assert "--revocation off" in why(waiting(cost=0.0, victims="off"))
 
