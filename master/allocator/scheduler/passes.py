@@ -217,7 +217,7 @@ class Pass:
         if policy.ranking.outranks(other.contender, holder.contender):
             return True
         if other.contender.owner == holder.contender.owner:
-            return other.rank > holder.rank
+            return other.rank > holder.rank or other.resumes_before(holder)
         if could_preempt_at_once(self.model, other, holder):
             return True
         return self._has_used_less(other, holder)

@@ -280,6 +280,7 @@ class Scheduler:
             view = done.model.policy.view
             self.notices.keep_only(view, {(n.task.framework_id, n.task.task_id) for n in notices})
             self.notices.give(notices)
+            self.waits.preempted((each.task for each in notices), now_s)
             if done.preemptor.is_round and (self.notices.new or units.agents_read > _MANY_AGENTS):
                 self._round_s = now_s + self.interval_s
             if self.victim_policy is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
@@ -11,12 +11,16 @@ from master.allocator.needs import Rank, allocated, unmet
 from master.allocator.quantities import Quantities, add, covers
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
-from mesos_py.allocation import ClusterView, Need
+from mesos_py.allocation import ClusterView, Need, Tenant
 from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.resources import Resources
 
 # How long the allocator ignores a `Need` after its framework has left booked resources unused.
 LAPSE_S: Final = 300.0
+
+# How long after a preemption notice the victim's `Need` can regain its place in the queue. The time
+# must cover the victim's kill grace period.
+_RESUME_S: Final = 3600.0
 
 # If a framework has many waiting `Need` entries that differ only by name, a scheduling pass
 # examines only this many. Later entries move up as earlier ones start.
@@ -65,6 +69,9 @@ class Wait:
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of the last bookings. They are tried first, to keep bookings stable.
         behind: The names of equivalent needs that are queued behind this one and not examined.
+        position: The index of this entry among its framework's entries, in the order declared.
+        is_resuming: Whether this entry began to wait because its tasks were preempted.
+        inherited_s: For a resuming entry, the earliest `since_s` of the entries that it precedes.
     """
 
     contender: Contender
@@ -88,6 +95,9 @@ class Wait:
     away_s: float = math.inf
     agents: Collection[str] = ()
     behind: Sequence[str] = ()
+    position: int = 0
+    is_resuming: bool = False
+    inherited_s: float = math.inf
 
     @property
     def size(self) -> Quantities:
@@ -116,6 +126,11 @@ class Wait:
     def kind(self) -> Hashable:
         """A key shared by interchangeable requests. If one is blocked, the others are skipped."""
         return self.contender, _kind_of(self.need, self.count)
+
+    def resumes_before(self, other: Wait) -> bool:
+        """Return whether this is preempted work that its framework declared ahead of `other`."""
+        is_peer = self.contender is other.contender and self.rank == other.rank
+        return self.is_resuming and is_peer and self.position < other.position
 
     def update(self, need: Need, count: int, covered: int) -> None:
         """Update the task counts, and clear the booking state of the tasks that have started."""
@@ -155,6 +170,8 @@ class Waits:
         self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
+        # (framework ID, role, need name) -> when a task of that need was last under notice.
+        self._preempted_s: dict[tuple[str, str, str], float] = {}
 
     def __iter__(self) -> Iterator[Wait]:
         return iter(self._waits.values())
@@ -190,17 +207,22 @@ class Waits:
                 found = _Unmet(inputs, _first_waiting(*inputs))
             self._unmet[contender] = found
             is_away = not (contender.contending or contender.watching)
+            own: list[Wait] = []
             for need, count, behind in found.waiting:
                 key = self._key(contender, need)
                 wait = before.pop(key, None)
                 if wait is None or now_s > wait.away_s + LAPSE_S:
                     wait, changed = Wait(contender, need, count, 0, now_s), True
+                    noticed_s = self._preempted_s.pop((*contender.pair, need.name), -math.inf)
+                    wait.is_resuming = now_s < noticed_s + _RESUME_S
                 changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
                 wait.update(need, count, need.count - count)
                 wait.behind = behind
                 wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
                 wait.has_grown &= contender not in self.declined
                 self._waits[key] = wait
+                own.append(wait)
+            _set_places(own)
         for contender, (need, launched) in guesses.items():
             key = self._key(contender, need)
             wait = before.pop(key, None) or Wait(contender, need, 0, launched, now_s, True, False)
@@ -215,11 +237,27 @@ class Waits:
             contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
             add(self._expected.setdefault(contender, {}), amounts)
 
+    def preempted(self, tasks: Iterable[Tenant], now_s: float) -> None:
+        """Record the tasks under notice, so that their needs can regain their queue positions."""
+        if new := {(t.framework_id, t.role, t.unit.need): now_s for t in tasks if t.unit.need}:
+            known = self._preempted_s.items()
+            self._preempted_s = {key: at_s for key, at_s in known if now_s < at_s + _RESUME_S} | new
+
     def _key(self, contender: Contender, need: Need) -> _Key:
         position = 0
         while (key := (contender, need.name, need.resources, position)) in self._waits:
             position += 1
         return key
+
+
+def _set_places(waits: Sequence[Wait]) -> None:
+    """Set `position` and `inherited_s` of one framework's entries, given in the order declared."""
+    earliest_s: dict[Rank, float] = {}
+    for position, wait in reversed(list(enumerate(waits))):
+        wait.position, rank = position, wait.rank
+        earliest_s[rank] = min(earliest_s.get(rank, math.inf), wait.since_s)
+        if wait.is_resuming:
+            wait.inherited_s = earliest_s[rank]
 
 
 def _first_waiting(

@@ -350,3 +350,18 @@ def test_scheduler_that_places_its_own_tasks_fills_its_owned_host_first(schedule
 
     assert not result.violation, result.report()
     assert [text for _, text in result.timeline].count("j0 on h2 starts") == 4
+
+
+@pytest.mark.parametrize("urgent_run_s", [0.01, 30])
+@pytest.mark.parametrize("urgent_start_s", [4, 600])
+@pytest.mark.parametrize("scheduler", ["jobs", "offers", "transactions"])
+def test_preempted_job_resumes_before_its_users_later_job(scheduler, urgent_start_s, urgent_run_s):
+    train = Job("ann", 1, LARGE, scheduler="jobs", run_s=(3600,))
+    sweep = Job("ann", 8, scheduler="jobs", start_s=2, run_s=(3600,))
+    timing = {"start_s": urgent_start_s, "run_s": (urgent_run_s,)}
+    urgent = Job("ann", 1, LARGE, scheduler=scheduler, priority=1, **timing)
+    result = run(Scenario((LARGE,), (train, sweep, urgent)))
+
+    assert not result.violation, result.report()
+    starts = [text.split()[0] for _, text in result.timeline if text.endswith("h0 starts")]
+    assert starts == ["j0", "j2", "j0", *["j1"] * 8], result.report()
