@@ -190,6 +190,8 @@ def _on_unreachable_stored(c: Cluster, agent_id: str, why: str, since: Now, now:
         _count_unreachable(c, agent, why)
         _broadcast_failure(c, agent)
         c.review_calendar(now)
+        if c.plans.allocator is not None:
+            c.request_allocation(now)  # Reclaim may have been paused for this agent.
         prune(c, now)
         return
     agent = c.agents[agent_id]

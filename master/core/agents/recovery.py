@@ -160,7 +160,7 @@ def _restore_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> Non
         since = Now(now.monotonic_s, wall_s)
         liveness.add_unreachable(c, ExpectedAgent(agent_id, found[agent_id].info), since)
     liveness.prune(c, now)
-    c.recovery = Recovery(total=len(c.expected), missing=set(c.expected))
+    c.recovery = Recovery(total=len(c.expected), missing=set(c.expected), known=frozenset(found))
 
 
 # --- Expected agents -----------------------------------------------------------------------------

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -17,6 +18,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from master.core.state.registry import PLAN, PLAN_CLOCK
 from mesos_py.base.clock import Now
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
@@ -190,10 +192,25 @@ def update_pause(c: Cluster, now: Now) -> None:
     assert c.plans.allocator is not None
     total, back = c.recovery.total, c.recovery.total - len(c.recovery.missing)
     waiting = now.monotonic_s < c.plans.elected_s + RECOVERY_TIMEOUT_S
+    if waiting and back < RECOVERY_FRACTION * total:
+        back += _count_replaced(c)
     why = ""
     if waiting and back < RECOVERY_FRACTION * total:
         why = f"only {back} of {total} agents have re-registered since the change of leader"
     c.plans.allocator.pause(why)
+
+
+def _count_replaced(c: Cluster) -> int:
+    """Count the missing agents that are marked unreachable and have a new agent on their host.
+
+    A host can run several agents, so each new agent replaces only one missing agent.
+    """
+    lost = [c.agents[each] for each in c.unreachable if each in c.recovery.missing]
+    if not lost:
+        return 0
+    new = (c.agents[each] for each in c.agents.keys() - c.recovery.known)
+    new_hosts = Counter(agent_name(each.host.hostname) for each in new if each.connected)
+    return (Counter(agent_name(each.host.hostname) for each in lost) & new_hosts).total()
 
 
 def warnings(c: Cluster, now: Now) -> list[str]:

@@ -692,6 +692,7 @@ class Recovery:
     Attributes:
         total: Number of agents expected.
         missing: Expected agents that have not re-registered.
+        known: All agents that the registry listed at the start of the term.
         held: Whether offers are paused until enough agents return.
         held_until_s: When that pause ends at the latest.
         postponed: Whether too many are missing to mark any as unreachable.
@@ -700,6 +701,7 @@ class Recovery:
 
     total: int = 0
     missing: set[str] = field(default_factory=set)
+    known: frozenset[str] = frozenset()
     held: bool = False
     held_until_s: float = 0.0
     postponed: bool = False

@@ -12,7 +12,7 @@ from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Request
-from tests.kit.master.core import FakeFramework, World
+from tests.kit.master.core import FakeAgent, FakeFramework, World
 from tests.kit.master.plan_world import apply, column, join, need, new_world, read, successor
 from tests.kit.master.plans import load_plan
 from tests.kit.master.transactions import SharedFramework
@@ -40,6 +40,14 @@ def world():
     made = new_world()
     yield made
     made.check()
+
+
+def register_at(world, host, port):
+    agent = FakeAgent(world, host, "cpus:4;mem:4096", {})
+    agent.info.port = port
+    agent.register()
+    world.stored()
+    return agent
 
 
 def cpus(offers):
@@ -237,6 +245,45 @@ def test_new_leader_reclaims_nothing_until_most_agents_reregister(world):
     leader.advance(10)
     assert Event.INVERSE_OFFERS in [each.type for each in borrower.take()]
     assert column(leader, "target") == {"a": 2, "b": 6}
+
+
+@pytest.mark.parametrize(
+    ("old_hosts", "new_hosts", "warning"),
+    [
+        (["n1", "n2"], ["n1", "n2"], ""),
+        (["n1", "n2"], ["n1", "n3"], "only 2 of 3 agents"),
+        (["n1", "n1"], ["n1", "n3"], "only 2 of 3 agents"),
+        (["n0", "n1"], ["n1", "n3"], "only 2 of 3 agents"),
+    ],
+)
+def test_reclaim_resumes_once_each_unreachable_agent_has_a_new_agent_on_its_host(
+    world, old_hosts, new_hosts, warning
+):
+    survivor = world.agent("n0")
+    for port, host in enumerate(old_hosts, 6000):
+        register_at(world, host, port)
+    apply(world, {"a": "owned = 12, lend = true", "b": "borrow = true"})
+    borrower = join(world, "b")
+    leader = borrower.world = survivor.world = successor(world)
+    tasks = [survivor.task(f"t{n}", borrower, TASK_RUNNING) for n in range(4)]
+    survivor.register(tasks, frameworks=[borrower.info])
+    leader.stored()
+    new = [register_at(leader, host, port) for port, host in enumerate(new_hosts, 7000)]
+    borrower.subscribe()
+    leader.advance(20)
+    assert "only 1 of 3 agents" in read(leader).warnings[0]
+
+    for agent in (survivor, *new):
+        agent.pong()
+    leader.advance(leader.cluster.options.agent_timeout_s - 25)
+    # The owner joins late because it launches nothing, so its bookings would expire.
+    need(join(leader, "a"), 12)
+    leader.advance(10)
+    leader.stored()
+    leader.advance(10)
+
+    assert [warning in each for each in read(leader).warnings] == [True] * bool(warning)
+    assert (Event.INVERSE_OFFERS in [each.type for each in borrower.take()]) == (not warning)
 
 
 def test_plan_targets_shrink_by_consumer_rank_while_an_agent_is_disconnected(world):
