@@ -66,6 +66,9 @@ class Scaler:
         self._idle_since_s: dict[str, float] = {}
         # Application ID -> its executor count, and since when it has left a worker unused.
         self._declining: dict[str, tuple[int, float]] = {}
+        # The executor count by application ID, and the number of needed workers, at the last poll.
+        self._executors: dict[str, int] = {}
+        self._needed = 0
 
     def decide(
         self, workers: Sequence[Worker], requests: Mapping[Application, Request], now_s: float
@@ -80,6 +83,12 @@ class Scaler:
         limits = self._limits
         needed = len(workers) - len(idle) + missing
         needed = max(limits.min_workers, min(needed, limits.max_workers))
+        # `workers` is read before `requests`, so the worker of a new executor may still be absent
+        # or look idle. Do not scale down until the next poll.
+        before = self._executors
+        self._executors = {app.id: each.executors for app, each in requests.items()}
+        may_be_stale = any(count > before.get(key, 0) for key, count in self._executors.items())
+        self._needed = needed = max(needed, self._needed) if may_be_stale else needed
 
         self._idle_since_s = {each.name: self._idle_since_s.get(each.name, now_s) for each in idle}
         busy_hosts = {each.host for each in workers if each.busy}
@@ -91,7 +100,8 @@ class Scaler:
             >= (shared_idle_s if each.host in busy_hosts else limits.idle_s)
         ]
         retire = [each.name for each in idle if each.memory_mb < heap_mb]
-        retire += expired[: max(0, len(workers) - len(retire) - needed)]
+        if not may_be_stale:
+            retire += expired[: max(0, len(workers) - len(retire) - needed)]
         return Decision(max(needed, len(workers) - len(retire)), needed, retire, heap_mb, unfit)
 
     def _demand(

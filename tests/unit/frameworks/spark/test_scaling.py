@@ -101,6 +101,22 @@ def test_default_cores_limit_an_application_without_its_own_limit(cores_left, co
     assert subject.decide([worker("a", busy=True)], requests, 0).count == count
 
 
+def test_spark_worker_that_joins_between_the_two_page_reads_is_kept():
+    subject, workers = scaler(), [worker("a", busy=True)]
+    assert subject.decide(workers, {APP: Request(1, None, 2)}, 0).count == 2
+    decision = subject.decide(workers, {APP: Request(2, None, 0)}, 1)
+    assert (decision.count, decision.needed) == (2, 2)
+    # If the next poll does not list the worker either, it is not one of ours.
+    assert subject.decide(workers, {APP: Request(2, None, 0)}, 2).count == 1
+
+
+def test_idle_spark_worker_that_gets_an_executor_between_the_two_page_reads_is_kept():
+    subject, workers = scaler(), [worker("a")]
+    subject.decide(workers, {}, 0)
+    decision = subject.decide(workers, {APP: Request(1, 0, None)}, 10)
+    assert (decision.count, decision.retire) == (1, [])
+
+
 _LIMIT = st.none() | st.integers(0, 20)
 _POLLS = st.tuples(
     st.lists(st.tuples(st.booleans(), st.sampled_from("hi")), max_size=6),
