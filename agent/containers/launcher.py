@@ -400,7 +400,7 @@ class Launcher:
             self.flush()
 
     def replace_warden(self) -> None:
-        """Kill an unresponsive warden. Its tasks keep running, as after a crash."""
+        """Kill the warden (the tasks' supervisor process) when it hangs. The tasks keep running."""
         if self._warden is not None:
             self._warden.kill()
 

@@ -1,4 +1,4 @@
-"""Identifies the task launch for which the agent downloads a file or pulls an image."""
+"""The identity of the task for which the agent downloads a file or pulls an image."""
 
 from __future__ import annotations
 

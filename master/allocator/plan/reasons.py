@@ -13,7 +13,7 @@ from mesos_py.resources.vector import MILLI, milli_text
 
 
 def units_text(plan: Plan, units: Iterable[int]) -> str:
-    """Format an amount of a plan as "32" for slots, or as "cpus:4;mem:1024"."""
+    """Format a resource quantity in the plan's units: "32" (slots) or "cpus:4;mem:1024"."""
     if plan.rules.units == "slots":
         return str(next(iter(units)))
     pairs = zip(plan.dimensions, units, strict=True)

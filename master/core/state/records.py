@@ -136,7 +136,7 @@ class Task:
 
     @property
     def is_terminating(self) -> bool:
-        """Whether the task has ended, or is being killed so soon that preemption gains nothing."""
+        """Whether the task has ended, or is being killed with a short grace period."""
         return is_terminal(self.state) or (self.kill_pending and not self.has_long_grace)
 
     @property

@@ -60,8 +60,8 @@ class _Player:
             if self._declares:
                 role.framework.use_transactions()
         if self._declares:
-            # Also dispatch after the master's timers, which can change the resources that are set
-            # aside for waiting jobs.
+            # Retry the queue whenever a master timer fires, because a timer can change the
+            # resources that are set aside for waiting jobs.
             cluster.on_tick = self._schedule
         self._submissions = [math.inf, *sorted((job.submit_s for job in jobs), reverse=True)]
         # The master rate-limits its reactions to declared demand. Declaring one job can therefore

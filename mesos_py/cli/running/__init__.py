@@ -1,1 +1,1 @@
-"""The options and the scheduler of `mesos-py run`. `mesos_py.output` follows the output."""
+"""The options and the scheduler of `mesos-py run`. `mesos_py.output` streams task logs."""

@@ -1,4 +1,7 @@
-"""The routes that kill tasks. A task first leaves service discovery and gets its drain time."""
+"""The routes that kill tasks.
+
+A task is removed from service discovery, and is killed after its job's `drain` time.
+"""
 
 from __future__ import annotations
 
