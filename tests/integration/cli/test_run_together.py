@@ -108,8 +108,8 @@ def test_old_member_is_killed_when_its_agent_returns(tmp_path):
 def test_large_gang_of_a_tenant_reads_its_peers_file():
     # Other users cannot enter pytest's directories.
     with tempfile.TemporaryDirectory() as directory, SecureCluster(Path(directory)) as cluster:
-        cluster.start_agent("a", hostname="127.0.0.1")
-        options = "--together", "-n", "257", "--cpus", "0.01", "--mem", "8MB", "--no-prefix"
+        cluster.start_agent("a", hostname="127.0.0.1", resources="cpus:4;mem:16384")
+        options = "--together", "-n", "257", "--cpus", "0.01", "--mem", "32MB", "--no-prefix"
         command = 'cat "$MESOS_SANDBOX/$MESOS_PY_PEERS_FILE"'
         ended = cluster.cli("run", *options, "--user", "nobody", command, principal="alice")
         assert (ended.code, ended.out) == (0, b"127.0.0.1 257\n" * 257), ended.err[:1000]
