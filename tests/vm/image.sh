@@ -14,10 +14,11 @@ readonly PACKAGES=(
     docker.io docker-cli docker-buildx docker-compose busybox-static zookeeper default-jre-headless
     slurm-wlm slurm-wlm-torque munge openmpi-bin libopenmpi-dev mpich libmpich-dev hpcc
     haproxy apache2-bin httperf wrk nghttp2-client runc skopeo umoci tini docker-registry zstd
+    postgresql
 )
 # Tests start these daemons themselves.
 readonly DISABLED=(docker.service docker.socket containerd.service haproxy.service munge.service
-                   slurmctld.service slurmd.service docker-registry.service)
+                   slurmctld.service slurmd.service docker-registry.service postgresql.service)
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 mkdir -p "$1"
