@@ -41,6 +41,7 @@ LEAF: Final = "mesos_py_agent"
 # v1: the cpuset of all containers without exclusive cores.
 SHARED: Final = "shared"
 _MOVES: Final = 100
+_TRIES: Final = 10
 # The only controllers that a populated group can have enabled.
 _THREADED: Final = ("cpu", "cpuset", "pids", "perf_event")
 
@@ -72,10 +73,8 @@ class Layout:
     def make(self) -> None:
         """Create the agent's cgroup in every hierarchy."""
         for hierarchy in self.distinct:
-            _make_chain(hierarchy.chain)
-            if hierarchy.version == 2:
-                names = [n for n in V2_CONTROLLERS if self.hierarchies.get(n) == hierarchy]
-                _enable_controllers(hierarchy, names)
+            names = [n for n in V2_CONTROLLERS if self.hierarchies.get(n) == hierarchy]
+            _make_chain(hierarchy, names)
 
     def containers(self) -> set[str]:
         """Return the ids of all containers that have a cgroup under the agent's."""
@@ -158,14 +157,21 @@ def _top(
     return current if current.delegated() or not privileged else top
 
 
-def _make_chain(chain: tuple[Group, ...]) -> None:
-    for tries_left in (2, 1, 0):
+def _make_chain(hierarchy: Hierarchy, controllers: list[str]) -> None:
+    """Create the agent's cgroup and its parents, with `controllers` enabled on v2.
+
+    Two races cause ENOENT. An exiting agent can remove a shared parent. And systemd disables a
+    controller in the root cgroup if no unit needs it. The kernel forbids that once a child cgroup
+    has enabled the controller too, so one complete pass is final.
+    """
+    for tries_left in reversed(range(_TRIES)):
         try:
-            for group in chain:
+            for group in hierarchy.chain:
                 group.make()
+            if hierarchy.version == 2:
+                _enable_controllers(hierarchy, controllers)
             return
         except CgroupError as error:
-            # An exiting agent may have just removed a shared parent.
             if not error.gone or not tries_left:
                 raise
 

@@ -182,3 +182,29 @@ def test_cgroup_layout_removal_keeps_the_cgroups_of_running_containers(tree):
     layout.remove()
     assert running.exists()
     assert layout.containers() == {"c1"}
+
+
+def disable_cpuset_like_systemd(tree, monkeypatch, times):
+    """Disable cpuset in the root cgroup just before a child would enable it."""
+    write, root, left = tree.write, tree.root / "unified", iter(range(times))
+
+    def racing(group, name, value, plain):
+        if value == "+cpuset" and Path(group.path).parent == root and next(left, None) is not None:
+            tree.group(str(root)).write(name, "-cpuset")
+            Path(group.path, "cgroup.controllers").write_text((root / name).read_text())
+        write(group, name, value, plain)
+
+    monkeypatch.setattr(tree, "write", racing)
+
+
+def test_controller_that_systemd_disables_during_set_up_is_enabled_again(tree, monkeypatch):
+    disable_cpuset_like_systemd(tree, monkeypatch, times=3)
+    (layout := tree.v2()).make()
+    enabled = layout.kill.agent.read("cgroup.subtree_control").split()
+    assert sorted(enabled) == ["cpu", "cpuset", "io", "memory", "pids"]
+
+
+def test_controller_that_never_stays_enabled_is_named_in_the_error(tree, monkeypatch):
+    disable_cpuset_like_systemd(tree, monkeypatch, times=1000)
+    with pytest.raises(CgroupError, match=r"subtree_control: '\+cpuset'"):
+        tree.v2().make()
