@@ -11,6 +11,11 @@ SOURCES := mesos_py master agent frameworks examples bench tools
 PYTEST_ARGS ?=
 # make test-current TESTS=tests/system/docker, or make test-vm TESTS=tests/vm
 TESTS ?=
+# make release-check PARTS='mutants slurm-*' LIMIT_MINUTES=60
+PARTS ?=
+LIMIT_MINUTES ?=
+# make test-vm-cluster STAGE=install
+STAGE ?=
 # make bench NAME=launch
 NAME ?=
 # make chaos MINUTES=30 SEED=7; the seed is random by default
@@ -19,7 +24,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check docs-serve format lint types test test-system test-frozen test-all test-current test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check docs-serve format lint types test test-system test-frozen release-check test-full test-extended test-http test-versions fresh-seeds test-current test-chroot test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,18 +77,36 @@ test-system: setup-for-tests ## run the other tests of CI; installs Debian packa
 test-frozen: setup ## run only the tests of the frozen engines: MapReduce, RDD and the web farm
 	@tools/test.sh test-frozen $(PYTEST_ARGS)
 
-test-all: setup-for-slurm ## run every test of CI and the extended ones, such as soaks; needs root
+release-check: setup ## run all that CI omits, resuming this commit's last run; needs root and takes hours
+	@set -f; exec $(BIN)/python -m tools.release_check $(if $(LIMIT_MINUTES),--limit-minutes '$(LIMIT_MINUTES)') $(PARTS)
+
+test-full: setup-for-tests ## run the in-process tests, also the extended ones, with all examples and seeds
+	@TESTS='$(TESTS)' tools/test.sh test-full $(PYTEST_ARGS)
+
+test-extended: setup-for-tests ## run the extended real-process tests, such as soaks; needs root
 	@tools/conda_python.sh
-	@tools/test.sh test-all $(PYTEST_ARGS)
+	@TESTS='$(TESTS)' tools/test.sh test-extended $(PYTEST_ARGS)
+
+test-http: setup-for-tests ## repeat the tests that depend on the transport over HTTP
+	@tools/test.sh test-http $(PYTEST_ARGS)
+
+test-versions: setup ## test the lowest and highest supported versions of the dependencies
+	@tools/check_versions.sh
+
+fresh-seeds: setup ## run the sharing oracle on 600 seeds that no test uses; SEED=7 repeats a choice
+	@$(BIN)/python -m tests.kit.sharing --fresh $(or $(SEED),$$RANDOM) --processes $$(nproc)
 
 test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chroot; needs root
 	@$(BIN)/python -m tests.vm.run $(if $(TESTS),--only chroot --tests '$(TESTS)') -- $(PYTEST_ARGS)
+
+test-chroot: setup-for-vm ## run only the chroot's part: current Python, Docker, Slurm and MPI
+	@$(BIN)/python -m tests.vm.run --only chroot --tests '$(TESTS)' -- $(PYTEST_ARGS)
 
 test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and systemd
 	@$(BIN)/python -m tests.vm.run --only vm --tests '$(TESTS)' -- $(PYTEST_ARGS)
 
 test-vm-cluster: setup-for-vm ## install, age, reboot and rebuild a cluster in the virtual machine
-	@$(BIN)/python -m tests.vm.cluster
+	@$(BIN)/python -m tests.vm.cluster $(STAGE)
 
 test-training: setup ## run the PyTorch and Ray examples; installs both into .cache
 	@tests/training/run.sh $(PYTEST_ARGS)

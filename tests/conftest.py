@@ -40,7 +40,7 @@ os.environ["SSL_CERT_FILE"] = os.devnull
 
 # --- hypothesis ---------------------------------------------------------------------------------
 # HYPOTHESIS_PROFILE selects fast (make test-fast), ci (make test and make test-system), full (make
-# test-all), dev (the default for plain pytest) or long. ci and full are derandomized.
+# release-check), dev (the default for plain pytest) or long. ci and full are derandomized.
 
 _SLOW_MACHINE = (HealthCheck.too_slow,)
 settings.register_profile(

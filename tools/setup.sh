@@ -26,12 +26,12 @@ TEST_PACKAGES=(
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
     docker-registry gcc postgresql python3-dev skopeo tini umoci zstd
 )
-# What `make test-slurm` and `make test-all` also need, for Slurm's accounting.
+# What `make test-slurm` also needs, for Slurm's accounting.
 SLURM_PACKAGES=(mariadb-server slurmdbd)
 # Debian enables and starts these, but the tests start their own.
 SERVICES=(docker-registry mariadb-server postgresql prometheus slurmdbd)
 # What `make test-current` and `make test-vm` need to build and run their image.
-VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
+VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86 qemu-utils)
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp

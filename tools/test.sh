@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Run the checks and test suites of a make target. See tests/README.md.
 #
-#   tools/test.sh test|test-system|test-frozen|test-fast|test-all|coverage [PYTEST ARGUMENT]...
+#   tools/test.sh test|test-system|test-frozen|test-fast|test-http|coverage [PYTEST ARGUMENT]...
+#   [TESTS='PATH...'] tools/test.sh test-full|test-extended [PYTEST ARGUMENT]...
 set -uo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
@@ -10,7 +11,9 @@ case "${1:-}" in
     test | test-system) profile=ci selection=(--target "$1") ;;
     test-frozen) profile=ci selection=(-m 'not extended') ;;
     test-fast) profile=fast selection=(--target test -m 'not long') ;;
-    test-all) profile=full selection=(--exec-daemons) ;;
+    test-full) profile=full selection=() ;;
+    test-extended) profile=full selection=(--exec-daemons -m 'extended or hypothesis') ;;
+    test-http) profile=full selection=(--exec-daemons --transport http) ;;
     coverage) profile=fast selection=(-m 'not extended') python+=(-m coverage run) ;;
     *) sed -n 's/^#   /usage: /p' "$0" >&2; exit 2 ;;
 esac
@@ -37,7 +40,7 @@ cores=$(($(nproc) < MAX_CORES ? $(nproc) : MAX_CORES))
 workers=${WORKERS:-$((2 * cores))}
 [[ $workers =~ ^[1-9][0-9]*$ ]] || { echo "WORKERS: '$workers' is not a positive integer" >&2; exit 2; }
 
-# Scenarios that depend on the transport, which test-all repeats with the SDK on HTTP.
+# Scenarios that depend on the transport, which test-http repeats with the SDK on HTTP.
 readonly HTTP_TESTS=(
     tests/system/master/test_masters.py::test_leader_failover_leaves_running_tasks_untouched
     tests/integration/master/test_{standbys,drain,maintenance,frameworks,offers,launch,kill}.py
@@ -183,21 +186,25 @@ run_test_frozen() {
     process_suite process "$workers" "${real_process[@]}"
 }
 
-run_test_all() {
-    check_code
-    start make_step docs-check
-    start step versions tools/check_versions.sh
-    start_parts property "$cores" tests/property
-    make_step compile
-    process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
-    process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
-    remove_passed process &
-    start_parts unit $((cores + 1)) tests/unit tests/compat
-    wait
-    process_suite heavy 1 "$HEAVY_TESTS"
-    pytest=(tests/slurm/run.sh)
-    suite slurm
+run_test_full() {
+    local paths
+    read -ra paths <<<"${TESTS:-tests/unit tests/property tests/compat}"
+    # Single files take many minutes here, so the workers share out tests instead of files.
+    suite full -n "$cores" --dist worksteal -o tmp_path_retention_policy=failed "${paths[@]}"
 }
+
+run_test_extended() {
+    local path paths light=() heavy=()
+    read -ra paths <<<"${TESTS:-tests/system tests/integration $HEAVY_TESTS}"
+    for path in "${paths[@]}"; do
+        if [[ $path = "$HEAVY_TESTS"* ]]; then heavy+=("$path"); else light+=("$path"); fi
+    done
+    make_step compile
+    [ "${#light[@]}" = 0 ] || process_suite process "$workers" "${light[@]}" --ignore "$HEAVY_TESTS"
+    [ "${#heavy[@]}" = 0 ] || process_suite heavy 1 "${heavy[@]}"
+}
+
+run_test_http() { process_suite http "$workers" "${HTTP_TESTS[@]}"; }
 
 run_coverage() {
     local coverage=.venv/bin/coverage

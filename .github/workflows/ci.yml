@@ -27,9 +27,9 @@ jobs:
       matrix:
         command: >-
           ${{ fromJSON((github.event_name == 'schedule' || inputs.nightly)
-          && '[".ci/run", "make test-all", "make mutants"]' || '[".ci/run"]') }}
+          && '[".ci/run", "make release-check"]' || '[".ci/run"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.command == 'make test-all' && 240 || 60 }}
+    timeout-minutes: ${{ matrix.command == 'make release-check' && 360 || 90 }}
     container:
       # The tests use Debian's packages. Ubuntu ships Chromium only as a snap, and its runner image
       # has a Docker that conflicts with docker.io.
@@ -61,3 +61,10 @@ jobs:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
       - run: ${{ matrix.command }}
+      - name: Keep the release check's results and logs
+        if: always() && matrix.command == 'make release-check'
+        uses: actions/upload-artifact@v4
+        with:
+          name: release-check
+          path: .cache/release-check
+          include-hidden-files: true

@@ -1,4 +1,4 @@
-"""The division of the tests among `make test`, `make test-system` and `make test-all`.
+"""The division of the tests among `make test`, `make test-system` and `make release-check`.
 
 python -m tests.kit.targets smoke    print the real-process tests of `make test`
 python -m tests.kit.targets frozen   print the test directories of the frozen engines
@@ -12,7 +12,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-TARGETS = ("test", "test-system", "test-all")
+TARGETS = ("test", "test-system", "release-check")
 CLAIMS = tomllib.loads((ROOT / "tests/claims.toml").read_text())
 
 _FROZEN = re.compile(
@@ -37,7 +37,7 @@ def is_frozen(path):
 def target_of(test_id, markers):
     """Return the first of TARGETS that runs a test, given the names of the test's markers."""
     if "extended" in markers:
-        return "test-all"
+        return "release-check"
     if "needs" in markers or is_frozen(test_id):
         return "test-system"
     return "test" if test_id.startswith(_IN_PROCESS) or test_id in _SMOKE else "test-system"

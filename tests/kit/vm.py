@@ -14,12 +14,14 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 import tomllib
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, Self
@@ -42,6 +44,7 @@ python -m compileall -q mesos_py master agent frameworks tests/kit >/dev/null ||
 """
 _KVM_BOOTS_WITHIN_S: Final = 10
 _STOPS_WITHIN_S: Final = 30
+_STAGE: Final = "VM-STAGE"
 
 
 class Result(NamedTuple):
@@ -89,30 +92,98 @@ class Guest:
         command += [SCRIPTS / "enter.sh", CACHE / "root", self._scratch, "sh", "-c", script]
         return _run(command, within_s, self._echo, self._interrupted)
 
-    def run_in_vm(
-        self, script: str, within_s: float, *, own_time: bool = False, parallel: bool = False
-    ) -> Result:
+    def run_in_vm(self, script: str, within_s: float, *, parallel: bool = False) -> Result:
         """Boot, run a shell script as a systemd service, and power off.
 
-        With `own_time`, an emulated machine's clock counts instructions, so that default timeouts
-        hold however slow the emulation is. With `parallel`, its CPUs do not slow each other.
+        With `parallel`, the CPUs of an emulated machine do not slow each other.
         """
-        upper, payload = self._scratch / "upper", self._scratch / "payload.tar"
-        (upper / "payload.sh").write_text(script)
-        subprocess.run(["tar", "-C", upper, "-cf", payload, "."], check=True)
-        options = "root=/dev/vda rw quiet loglevel=1 systemd.show_status=0 mitigations=off"
-        options += " systemd.mask=serial-getty@ttyS0.service systemd.mask=getty.target"
-        # Tests of disk limits need /tmp on a disk.
-        options += " systemd.mask=tmp.mount"
-        command = _qemu(accelerator(), options, "multi" if parallel else "single")
-        if own_time and accelerator() == "tcg":
+        self.pack(script, payload := self._scratch / "payload.tar")
+        disk = f"file={CACHE / 'disk.img'},format=raw,snapshot=on"
+        command = _machine(accelerator(), disk, payload, "multi" if parallel else "single")
+        return _script_result(_run(command, within_s, self._echo, self._interrupted).output)
+
+    def pack(self, script: str, payload: Path) -> None:
+        """Write the disk from which a virtual machine takes the guest's files and its script."""
+        (self.files / "payload.sh").write_text(script)
+        subprocess.run(["tar", "-C", self.files, "-cf", payload, "."], check=True)
+
+
+class SavedMachine:
+    """A virtual machine that runs one long script in stages, with a snapshot before each stage.
+
+    The clock of an emulated machine counts instructions, so that default timeouts hold however
+    slow the emulation is.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._disk, self._payload = directory / "disk.qcow2", directory / "payload.tar"
+
+    def create(self, guest: Guest, script: str) -> None:
+        self.remove()
+        self._directory.mkdir()
+        guest.pack(script, self._payload)
+        # A snapshot loads only with the accelerator that saved it.
+        (self._directory / "accelerator").write_text(accelerator())
+        overlay = ["-f", "qcow2", "-F", "raw", "-b", CACHE / "disk.img", self._disk]
+        subprocess.run(["qemu-img", "create", "-q", *overlay], check=True)
+
+    def remove(self) -> None:
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+    def has_snapshot(self, stage: str) -> bool:
+        listing = subprocess.run(["qemu-img", "snapshot", "-l", self._disk], capture_output=True)
+        return stage in listing.stdout.decode().split()
+
+    def run(self, start: str | None, end: str | None, within_s: float) -> Result:
+        """Boot, or load the snapshot `start`. Save and stop when the script begins stage `end`."""
+        accel = (self._directory / "accelerator").read_text()
+        command = _machine(accel, f"file={self._disk},format=qcow2,cache=unsafe", self._payload)
+        if accel == "tcg":
             command += ["-icount", "shift=0,sleep=off"]
-        command += ["-initrd", CACHE / "initrd"]
-        command += ["-drive", f"file={CACHE / 'disk.img'},format=raw,if=virtio,snapshot=on"]
-        command += ["-drive", f"file={payload},format=raw,if=virtio,readonly=on"]
-        output = _run(command, within_s, self._echo, self._interrupted).output
-        reported = re.search(r"^VM-STATUS (\d+)$", output, re.MULTILINE)
-        return Result(int(reported[1]) if reported else None, output)
+        if start:
+            command += ["-loadvm", start]
+        if end and self.has_snapshot(end):
+            subprocess.run(["qemu-img", "snapshot", "-d", end, self._disk], check=True)
+        with (
+            tempfile.TemporaryDirectory() as directory,
+            socket.socket(socket.AF_UNIX) as monitor,
+            (CACHE / "in-use").open("w") as in_use,
+        ):
+            fcntl.flock(in_use, fcntl.LOCK_SH)
+            command += ["-monitor", f"unix:{directory}/monitor,server=on,wait=off"]
+
+            def save() -> None:
+                monitor.connect(f"{directory}/monitor")
+                monitor.sendall(f"savevm {end}\nquit\n".encode())
+
+            triggers = {f"{_STAGE} {end}": save} if end else {}
+            return _script_result(_run(command, within_s, True, threading.Event(), triggers).output)
+
+
+def begin_stage(name: str) -> None:
+    """Tell the host, from inside a `SavedMachine`, that the previous stage has passed."""
+    print(f"{_STAGE} {name}", flush=True)  # noqa: T201
+
+
+def _machine(accel: str, disk: str, payload: Path, threads: str = "single") -> list[str | Path]:
+    options = "root=/dev/vda rw quiet loglevel=1 systemd.show_status=0 mitigations=off"
+    options += " systemd.mask=serial-getty@ttyS0.service systemd.mask=getty.target"
+    # Tests of disk limits need /tmp on a disk.
+    options += " systemd.mask=tmp.mount"
+    if accel == "tcg":
+        # The kernel can panic after a cmpxchg16b instruction that QEMU 7.2 emulates.
+        options += " clearcpuid=cx16"
+    return [
+        *_qemu(accel, options, threads),
+        *("-initrd", CACHE / "initrd", "-drive", f"{disk},if=virtio"),
+        *("-drive", f"file={payload},format=raw,if=virtio,readonly=on"),
+    ]
+
+
+def _script_result(output: str) -> Result:
+    reported = re.search(r"^VM-STATUS (\d+)$", output, re.MULTILINE)
+    return Result(int(reported[1]) if reported else None, output)
 
 
 @cache
@@ -160,9 +231,18 @@ def _copy_checkout(target: Path) -> None:
             shutil.copy2(ROOT / name, target / name)
 
 
-def _run(command: list[str | Path], within_s: float, echo: bool, stop: threading.Event) -> Result:
-    """Run a command. End it with SIGINT before SIGKILL, so that tests can clean up."""
-    output = bytearray()
+def _run(
+    command: list[str | Path],
+    within_s: float,
+    echo: bool,
+    stop: threading.Event,
+    triggers: dict[str, Callable[[], None]] | None = None,
+) -> Result:
+    """Run a command. End it with SIGINT before SIGKILL, so that tests can clean up.
+
+    Each function in `triggers` is called once, when its key appears in the output.
+    """
+    output, pending = bytearray(), dict(triggers or {})
     with subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,
@@ -174,6 +254,8 @@ def _run(command: list[str | Path], within_s: float, echo: bool, stop: threading
         def read(descriptor: int) -> None:
             while chunk := os.read(descriptor, 65536):
                 output.extend(chunk)
+                for text in [each for each in pending if each.encode() in output]:
+                    pending.pop(text)()
                 if echo:
                     sys.stdout.buffer.write(chunk.replace(b"\r", b""))
                     sys.stdout.buffer.flush()

@@ -20,8 +20,8 @@ SMOKE = guards("test")[0]
         ("tests/unit/agent/test_a.py::test_a", {"needs"}, "test-system"),
         ("tests/unit/frameworks/rdd/test_a.py::test_a", set(), "test-system"),
         ("tests/integration/master/test_a.py::test_a", set(), "test-system"),
-        ("tests/system/docker/test_a.py::test_a", {"needs", "extended"}, "test-all"),
-        ("tests/unit/master/test_a.py::test_a", {"extended"}, "test-all"),
+        ("tests/system/docker/test_a.py::test_a", {"needs", "extended"}, "release-check"),
+        ("tests/unit/master/test_a.py::test_a", {"extended"}, "release-check"),
     ],
 )
 def test_target_of_a_test_follows_from_its_path_and_markers(test_id, markers, target):

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.long
 class Contract(
     AllocatorContract, AllocatorRulesContract, AllocatorReservedContract, AllocatorVolumesContract
 ):
-    # `make test-all` runs all seeds.
+    # `make release-check` runs all seeds.
     if settings().max_examples < 100:
         seeds = AllocatorContract.seeds[:1]
         ruled_seeds = AllocatorRulesContract.ruled_seeds[:3]
