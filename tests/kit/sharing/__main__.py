@@ -6,7 +6,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 
-from tests.kit.sharing.generator import QUICK_SEEDS, generate
+from tests.kit.sharing.generator import QUICK_SEEDS, fresh_seeds, generate
 from tests.kit.sharing.runner import run
 from tests.kit.sharing.shrink import shrink
 
@@ -47,11 +47,8 @@ def main():
     which = parser.add_mutually_exclusive_group(required=True)
     which.add_argument("seed", nargs="?", type=int, help="print this seed's scenario and timeline")
     which.add_argument("--range", nargs=2, type=int, metavar=("A", "B"), help="seeds A to B - 1")
-    which.add_argument(
-        "--quick",
-        action="store_true",
-        help="the seeds of `make test`",
-    )
+    which.add_argument("--quick", action="store_true", help="the seeds of CI")
+    which.add_argument("--fresh", type=int, metavar="N", help="600 untested seeds, chosen by N")
     parser.add_argument("--shrink", action="store_true", help="simplify a failing seed's scenario")
     parser.add_argument("--processes", type=int, help="run a range in N processes (default: 1)")
     parser.add_argument("--stop", action="store_true", help="end a range at its first failure")
@@ -63,7 +60,10 @@ def main():
             parser.error("--processes and --stop need --range")
         text, failed = _run_one(args.seed, args.shrink)
     else:
-        seeds = QUICK_SEEDS if args.quick else range(*args.range)
+        if args.fresh is not None:
+            seeds = fresh_seeds(args.fresh)
+        else:
+            seeds = QUICK_SEEDS if args.quick else range(*args.range)
         if args.shrink or not seeds:
             parser.error("--range needs A < B, and cannot be combined with --shrink")
         text, failed = _run_range(seeds, args.processes or 1, args.stop)

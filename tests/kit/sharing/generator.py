@@ -11,12 +11,19 @@ from tests.kit.sharing.feature_themes import FeatureThemes
 from tests.kit.sharing.themes import Themes
 
 FIRST_FEATURE_SEED = 500_000
-# The seeds of `make test`, which must also catch every mutation of the allocator.
+# The seeds of CI, which must also catch every mutation of the allocator.
 # They alternate between the two ranges, so that a mutation fails early in either.
 QUICK_SEEDS = sorted(
     (*range(180), *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100)),
     key=lambda seed: seed % FIRST_FEATURE_SEED,
 )
+_FRESH_COUNT = 300
+
+
+def fresh_seeds(choice):
+    """Return seeds of both ranges, above those of the tests. `choice` determines which."""
+    offset = random.Random(choice).randrange(10_000, FIRST_FEATURE_SEED - _FRESH_COUNT)
+    return [first + offset + n for first in (0, FIRST_FEATURE_SEED) for n in range(_FRESH_COUNT)]
 
 
 def generate(seed):
