@@ -82,7 +82,7 @@ class ShellEvents(Protocol):
         """Exit after a requested shutdown has finished (`requested`), or after a fatal error."""
         ...
 
-    def shut_down_by_master(self, reason: str) -> None:
+    def shut_down_by_master(self, reason: str, machine_down: bool) -> None:
         """Exit because the master shut this agent down. All its tasks have already exited."""
         ...
 
@@ -176,7 +176,7 @@ class Shell:
             StopProbe: prober.stop,
             TaskEnded: lambda effect: files.task_ended(effect.key),
             Drop: self._dropped,
-            MasterShutdown: lambda effect: self._events.shut_down_by_master(effect.reason),
+            MasterShutdown: lambda e: self._events.shut_down_by_master(e.reason, e.machine_down),
             Stop: lambda effect: self._events.must_exit(effect.reason, effect.requested),
         }
         self._pauser = pauser

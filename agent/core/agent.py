@@ -38,6 +38,7 @@ from agent.core.tasks import (
 )
 from mesos_py.base.clock import Now
 from mesos_py.model.stopping import grace_of
+from mesos_py.model.task_states import MACHINE_DOWN
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -246,7 +247,9 @@ class AgentCore:
     def _on_rare_event(self, event: agent_pb2.Event, now: Now) -> None:
         s, kind = self.state, event.type
         if kind == agent_pb2.Event.SHUTDOWN:
-            self.on_master_shutdown(event.shutdown.message, now)
+            order = event.shutdown
+            machine_down = order.machine_down or order.message.endswith(MACHINE_DOWN)
+            self.on_master_shutdown(order.message, now, machine_down=machine_down)
         elif kind == agent_pb2.Event.SIGNAL_TASK:
             command_tasks.send_signal(s, event.signal_task)
         elif not registration.on_event(s, event, now) and not operations.on_event(s, event, now):
@@ -435,10 +438,10 @@ class AgentCore:
         """Kill all tasks gracefully. A Stop effect follows when all have exited."""
         self._kill_all(Stop("asked to stop", requested=True), now)
 
-    def on_master_shutdown(self, reason: str, now: Now) -> None:
+    def on_master_shutdown(self, reason: str, now: Now, *, machine_down: bool = False) -> None:
         """Kill all tasks gracefully on the master's order. A `MasterShutdown` effect follows."""
         if self.state.stop is None:
-            self._kill_all(MasterShutdown(reason), now)
+            self._kill_all(MasterShutdown(reason, machine_down), now)
 
     def _kill_all(self, then: Stop | MasterShutdown, now: Now) -> None:
         s = self.state

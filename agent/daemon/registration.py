@@ -69,8 +69,8 @@ class Registration:
         else:
             self._shutdown.fail(Refused(reason))
 
-    def shut_down_by_master(self, reason: str) -> None:
-        self._shutdown.shut_down_by_master(reason)
+    def shut_down_by_master(self, reason: str, machine_down: bool) -> None:
+        self._shutdown.shut_down_by_master(reason, machine_down)
 
     def refused_as_clone(self, reason: str) -> None:
         self._shutdown.fail(clones.mark(self._base.work_dir, self.agent_id, reason))

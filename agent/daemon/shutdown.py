@@ -10,7 +10,6 @@ from agent.api.shell import Shell
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.containers.launcher import Launcher
 from mesos_py.errors import MesosPyError, Refused
-from mesos_py.model.task_states import MACHINE_DOWN
 from mesos_py.telemetry import logs
 from mesos_py.v1 import agent_pb2
 
@@ -77,7 +76,7 @@ class Shutdown:
             self.failure = error
             self.end()
 
-    def shut_down_by_master(self, reason: str) -> None:
+    def shut_down_by_master(self, reason: str, machine_down: bool) -> None:
         """Exit with an error because the master shut this agent down.
 
         The id stays in the checkpoint, so that an automatic restart, such as by systemd, does not
@@ -87,7 +86,7 @@ class Shutdown:
         if self.failure is None:
             text = f"the master shut down this agent: {reason}; its tasks have ended"
             advice = "run `--recover cleanup` to start as a new agent"
-            if reason.endswith(MACHINE_DOWN):
+            if machine_down:
                 advice = "start it again, and it registers after `mesos-py maintenance stop`"
             self.failure = Refused(f"{text} ({advice})")
             log.error("agent must exit", error=self.failure)

@@ -30,6 +30,8 @@ _TO_DEFAULT: Final = tuple(sorted(signal.valid_signals() - {signal.SIGKILL, sign
 
 # How long to wait for exec, which never happens if the child joins a frozen cgroup.
 _JOIN_S: Final = 0.25
+# Part of the warden's protocol: a restarted agent recognizes this prefix of a launch error.
+NO_NAMESPACE: Final = "cannot enter the namespace"
 
 # Descriptors for stdin, stdout and stderr.
 Stdio = tuple[int, int, int]
@@ -268,7 +270,7 @@ def _child(
             stage = f"cannot enter {file}"
             _enter(file)
         for file in request["namespaces"]:
-            stage = f"cannot enter the namespace {file}"
+            stage = f"{NO_NAMESPACE} {file}"
             _setns(file)
         _mount_resolver(request, stdio)
         for number, soft, hard in request["rlimits"]:

@@ -1,15 +1,31 @@
-"""The paths and reply type of the jobs API, for the client and the commands."""
+"""The paths and reply types of the jobs API."""
 
 from __future__ import annotations
 
 import re
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Self, TypeAlias
 
 from mesos_py.errors import InvalidValue
 
 Json: TypeAlias = dict[str, Any]
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*")
+
+
+class FieldWarning(str):
+    """A warning about one field of a job, which a caller can recognize without reading the text."""
+
+    field: str
+
+    def __new__(cls, text: str, field: str = "") -> Self:
+        warning = super().__new__(cls, text)
+        warning.field = field
+        return warning
+
+
+def field_of(warning: str) -> str:
+    """Return the field that a warning is about, or "" if the warning does not say."""
+    return warning.field if isinstance(warning, FieldWarning) else ""
 
 
 def job_path(name: str, action: str = "") -> str:

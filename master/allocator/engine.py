@@ -69,6 +69,7 @@ from mesos_py.allocation import (
     Skip,
     Standing,
 )
+from mesos_py.model.findings import Decision
 from mesos_py.policy import RolePolicy
 
 # Agent ID -> contenders to consider on that agent (None means all).
@@ -471,7 +472,7 @@ class Engine(Allocator):
         waits = [w for w in self.scheduler.waits if w.contender.framework_id == framework_id]
         done = self._recent_pass(view, now_s, waits) if waits else None
         texts = (
-            f"{reasons.subject(wait)}: {why}"
+            Decision(f"{reasons.subject(wait)}: {why}", wait.need.name)
             for wait in waits
             if done is not None and not wait.is_guess and (why := reasons.describe(done, wait))
         )

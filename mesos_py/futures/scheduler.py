@@ -30,6 +30,7 @@ from mesos_py import (
     command_task,
 )
 from mesos_py.constraints import can_run
+from mesos_py.errors import FrameworkRemoved
 from mesos_py.futures import errors, wire
 from mesos_py.futures.core.dispatcher import Call, Dispatcher, Loss
 from mesos_py.futures.core.pool import CallPool, failover_timeout_s, loss_of
@@ -222,7 +223,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         super().status_update(driver, status)
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
-        self._core.post(lambda: self._on_error(message))
+        self._core.post(lambda: self._on_error(message, driver.fatal_error))
         self._answered.set()
 
     # --- Core thread: workers --------------------------------------------------------------------
@@ -417,10 +418,10 @@ class CallScheduler(PoolScheduler[CallPool]):
 
     # --- Core thread: stopping -------------------------------------------------------------------
 
-    def _on_error(self, message: str) -> None:
-        # The master reports "has been removed" both after a failover timeout and after a teardown.
+    def _on_error(self, message: str, error: BaseException | None) -> None:
+        # The master removes a framework both after a failover timeout and after a teardown.
         # A teardown is final, so set `expired` only if the failover timeout may have passed.
-        if message.endswith("has been removed") and self._pool.may_have_expired(time.time()):
+        if isinstance(error, FrameworkRemoved) and self._pool.may_have_expired(time.time()):
             self.expired = True
             message += " while the client was suspended or cut off; submit the call again"
         self._stop(message)

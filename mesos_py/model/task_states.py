@@ -53,8 +53,8 @@ STORED: Final = REPORTED | {TASK_UNREACHABLE}
 # The message suffix of a reconciliation response that has `not_on_agent`. Masters and schedulers
 # before 0.3.0 lack that field and rely on this text.
 NOT_ON_AGENT: Final = "its agent does not have it"
-# The end of the status message of a task that was lost to scheduled maintenance. Only this text
-# tells maintenance from an agent crash, because schedulers depend on the existing state and reason.
+# The message suffix of a status or shutdown order that has `machine_down`. Masters, agents and
+# schedulers before 0.5.0 lack that field and rely on this text.
 MACHINE_DOWN: Final = "shut down: its machine is down for maintenance"
 
 

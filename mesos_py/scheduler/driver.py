@@ -245,6 +245,10 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
     It ends normally after `stop` or `abort`. It fails if a callback raises, the master rejects the
     subscription, another instance takes over, or `connect_timeout_s` expires; `run` and `join` then
     raise the cause.
+
+    Attributes:
+        fatal_error: The exception whose message `Scheduler.error` gets, such as FrameworkRemoved.
+            None before that callback.
     """
 
     def __init__(
@@ -304,6 +308,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         CallbackDriver.__init__(self, f"scheduler {framework.name}")
         check_callbacks(scheduler, Scheduler)
         self._scheduler = scheduler
+        self.fatal_error: BaseException | None = None
         self._registered = False
         self._acks = Acknowledgements(self._client._acknowledge)
 
@@ -431,6 +436,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
 
     def _link_ended(self, error: BaseException | None) -> None:
         if error is not None:
+            self.fatal_error = error
             text = error.message if isinstance(error, MesosPyError) else repr(error)
             self._scheduler.error(self, text)
         self._shared.failure = error

@@ -110,7 +110,7 @@ def is_maintenance(status: TaskStatus) -> bool:
     if status.state == TASK_FINISHED or not is_terminal(status.state):
         return False
     if status.reason == TaskStatus.REASON_AGENT_REMOVED:
-        return status.message.endswith(MACHINE_DOWN)
+        return status.machine_down or status.message.endswith(MACHINE_DOWN)
     return status.reason == TaskStatus.REASON_AGENT_DRAINING
 
 

@@ -1134,15 +1134,19 @@ class Event(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         MESSAGE_FIELD_NUMBER: _builtins.int
+        MACHINE_DOWN_FIELD_NUMBER: _builtins.int
         message: _builtins.str
+        machine_down: _builtins.bool
+        """The machine is down for maintenance, so the agent may register again afterwards."""
         def __init__(
             self,
             *,
             message: _builtins.str = ...,
+            machine_down: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["machine_down", b"machine_down", "message", b"message"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

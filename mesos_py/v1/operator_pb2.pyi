@@ -1714,6 +1714,7 @@ class Response(_message.Message):
             REFUSALS_FIELD_NUMBER: _builtins.int
             REQUESTS_FIELD_NUMBER: _builtins.int
             STANDINGS_FIELD_NUMBER: _builtins.int
+            DECISIONS_FIELD_NUMBER: _builtins.int
             name: _builtins.str
             last_offer_time: _builtins.float
             offers_sent: _builtins.int
@@ -1729,6 +1730,10 @@ class Response(_message.Message):
             def requests(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Request]: ...
             @_builtins.property
             def standings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Response.Explain.Standing]: ...
+            @_builtins.property
+            def decisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Response.Explain.Decision]:
+                """Unset before 0.5.0."""
+
             def __init__(
                 self,
                 *,
@@ -1740,14 +1745,39 @@ class Response(_message.Message):
                 refusals: _abc.Iterable[Global___Response.Explain.Refusal] | None = ...,
                 requests: _abc.Iterable[_types_pb2.Request] | None = ...,
                 standings: _abc.Iterable[Global___Response.Explain.Standing] | None = ...,
+                decisions: _abc.Iterable[Global___Response.Explain.Decision] | None = ...,
             ) -> None: ...
             _HasFieldArgType: _TypeAlias = _typing.Literal["_last_offer_time", b"_last_offer_time", "framework_id", b"framework_id", "last_offer_time", b"last_offer_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_offer_time", b"_last_offer_time", "findings", b"findings", "framework_id", b"framework_id", "last_offer_time", b"last_offer_time", "name", b"name", "offers_sent", b"offers_sent", "refusals", b"refusals", "requests", b"requests", "standings", b"standings"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_offer_time", b"_last_offer_time", "decisions", b"decisions", "findings", b"findings", "framework_id", b"framework_id", "last_offer_time", b"last_offer_time", "name", b"name", "offers_sent", b"offers_sent", "refusals", b"refusals", "requests", b"requests", "standings", b"standings"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__last_offer_time: _TypeAlias = _typing.Literal["last_offer_time"]  # noqa: Y015
             _WhichOneofArgType__last_offer_time: _TypeAlias = _typing.Literal["_last_offer_time", b"_last_offer_time"]  # noqa: Y015
             def WhichOneof(self, oneof_group: _WhichOneofArgType__last_offer_time) -> _WhichOneofReturnType__last_offer_time | None: ...
+
+        @_typing.final
+        class Decision(_message.Message):
+            """Marks a finding that states the allocator's decision about the waiting tasks of a need."""
+
+            DESCRIPTOR: _descriptor.Descriptor
+
+            FINDING_FIELD_NUMBER: _builtins.int
+            NEED_FIELD_NUMBER: _builtins.int
+            finding: _builtins.int
+            """The position in `findings`."""
+            need: _builtins.str
+            """The need's name, if it has one."""
+            def __init__(
+                self,
+                *,
+                finding: _builtins.int = ...,
+                need: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["finding", b"finding", "need", b"need"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
 
         @_typing.final
         class Standing(_message.Message):

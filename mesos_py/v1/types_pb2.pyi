@@ -3149,6 +3149,7 @@ class TaskStatus(_message.Message):
     PAUSE_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
+    MACHINE_DOWN_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3167,6 +3168,8 @@ class TaskStatus(_message.Message):
     """In TASK_STARTING: what a slow launch is waiting for on the agent, such as an image pull."""
     sidecar_exits: _builtins.str
     """How the task's sidecars last exited, if any had to be restarted."""
+    machine_down: _builtins.bool
+    """With REASON_AGENT_REMOVED: set if the agent's machine was taken down for maintenance."""
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -3213,15 +3216,18 @@ class TaskStatus(_message.Message):
         pause: Global___TaskPause | None = ...,
         wait_reason: _builtins.str | None = ...,
         sidecar_exits: _builtins.str | None = ...,
+        machine_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
     _WhichOneofReturnType__healthy: _TypeAlias = _typing.Literal["healthy"]  # noqa: Y015
     _WhichOneofArgType__healthy: _TypeAlias = _typing.Literal["_healthy", b"_healthy"]  # noqa: Y015
+    _WhichOneofReturnType__machine_down: _TypeAlias = _typing.Literal["machine_down"]  # noqa: Y015
+    _WhichOneofArgType__machine_down: _TypeAlias = _typing.Literal["_machine_down", b"_machine_down"]  # noqa: Y015
     _WhichOneofReturnType__message: _TypeAlias = _typing.Literal["message"]  # noqa: Y015
     _WhichOneofArgType__message: _TypeAlias = _typing.Literal["_message", b"_message"]  # noqa: Y015
     _WhichOneofReturnType__not_on_agent: _TypeAlias = _typing.Literal["not_on_agent"]  # noqa: Y015
@@ -3242,6 +3248,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__data) -> _WhichOneofReturnType__data | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__healthy) -> _WhichOneofReturnType__healthy | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__machine_down) -> _WhichOneofReturnType__machine_down | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
     @_typing.overload

@@ -18,6 +18,7 @@ from agent.core.state.volume_mounts import without_volumes
 from agent.core.tasks.images import as_mesos
 from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Recovered
+from agent.os_level.spawn import NO_NAMESPACE
 from mesos_py.model.images import has_image
 from mesos_py.telemetry import logs
 
@@ -28,7 +29,7 @@ EXIT_UNOBSERVED: Final = "the warden exited before the container did"
 # The prefixes of launch errors that are caused by the agent exiting. The namespace error is one of
 # them, because an image's mount namespace disappears if the agent exits before the container
 # starts.
-_INTERRUPTED: Final = (AGENT_EXITED, "cannot enter the namespace /proc/")
+_INTERRUPTED: Final = (AGENT_EXITED, f"{NO_NAMESPACE} /proc/")
 
 
 @dataclass(frozen=True)

@@ -238,6 +238,7 @@ class MasterShutdown:
     """Effect that exits the agent after a shutdown ordered by the master has finished."""
 
     reason: str
+    machine_down: bool = False
 
 
 @dataclass(slots=True)

@@ -38,7 +38,7 @@ PROGRAM: Final = "mesos-py run"
 DELETE_AFTER: Final = "7d"
 _TIMEOUT_S: Final = 10.0
 _MAX_STEM: Final = 80
-# Matches the wait reason for an agent that is large enough, but whose CPUs are in use.
+# How masters before 0.5.0, which do not send `lacks_cpus`, describe an agent whose CPUs are in use.
 _LACKS_CPUS: Final = re.compile(r"cpus free(?! beyond)")
 
 # The options of `run` that --detach supports. All other options are rejected, including any added
@@ -115,7 +115,7 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
     if files.hint:
         _say(f"note: {files.hint}")
     if plan["unplaced"] >= job["instances"] and not after:
-        _say(_without_room(plan["unplaced_reason"], options["time_limit_s"]))
+        _say(_without_room(plan, options["time_limit_s"]))
     _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
 
 
@@ -136,13 +136,14 @@ def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry
     return change | {"warnings": warnings + change["warnings"]}
 
 
-def _without_room(reason: str, limit_s: float | None) -> str:
+def _without_room(plan: Json, limit_s: float | None) -> str:
     """Return the message for a job that does not fit on the free resources.
 
     The message says only that the job "may" start, because the client cannot know whether the
     master will pause other tasks for it.
     """
-    if not _LACKS_CPUS.search(reason):
+    reason = plan["unplaced_reason"]
+    if not plan.get("lacks_cpus", _LACKS_CPUS.search(reason)):
         return f"waiting: {reason}"
     if is_short(limit_s):
         return f"no room is free ({reason}), but the job may start now by pausing other tasks"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.protocol import Json
 from mesos_py.errors import MesosPyError
+from mesos_py.model.findings import Decision
 
 if TYPE_CHECKING:
     from frameworks.jobs.client.connection import Connection
@@ -43,13 +44,13 @@ class Explainer:
             # without them.
             with contextlib.suppress(MesosPyError):
                 findings += self._client.explain(framework_id)
-        # The master's findings refer to a job's waiting tasks as "need 'JOB_NAME'".
-        if own := [each for each in findings if f"need {job['name']!r}" in each]:
+        # A job's need has the job's name.
+        decisions = [each for each in findings if isinstance(each, Decision) and each.need]
+        if own := [each for each in decisions if each.need == job["name"]]:
             return [_for_job_files(each) for each in own[:_MAX_REASONS]]
         # The master explains only a framework's first few waiting jobs, so fall back to the first
         # job that it explains.
-        first = next((each for each in findings if "(need '" in each), None)
-        return [f"earlier jobs of the same owner wait too; the first: {first}"] if first else []
+        return [f"earlier jobs of the same owner wait too; the first: {e}" for e in decisions[:1]]
 
 
 def _for_job_files(finding: str) -> str:

@@ -20,6 +20,7 @@ from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.jobs_pb2 import Request, Response
+from mesos_py.wait_reasons import findings_of
 
 T = TypeVar("T")
 
@@ -118,7 +119,7 @@ class Connection:
         """
         with self._within(self._call_limit_s):
             found = self._operator.explain(framework_id)
-        return [text for each in found for text in each.findings]
+        return findings_of(found)
 
     @contextlib.contextmanager
     def _within(self, limit_s: float) -> Iterator[None]:

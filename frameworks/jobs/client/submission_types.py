@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypeAlias
 
+from frameworks.jobs.protocol import field_of
+
 State: TypeAlias = Literal["pending", "running", "stopping", "succeeded", "failed", "cancelled"]
 
 
@@ -25,6 +27,10 @@ class Receipt(NamedTuple):
     job: str
     warnings: Sequence[str]
 
+    def warnings_except(self, field: str) -> list[str]:
+        """Return the warnings that the master has not attributed to the job's `field`."""
+        return [each for each in self.warnings if field_of(each) != field]
+
 
 @dataclass(slots=True)
 class Record:
@@ -41,6 +47,8 @@ class Record:
     end_time: float | None = None
     restarts: int = 0
     message: str = ""
+    # Whether a stopping index was cancelled. None in other states, and from release 0.4.0.
+    cancelling: bool | None = None
 
 
 @dataclass(slots=True)

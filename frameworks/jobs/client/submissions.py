@@ -9,13 +9,13 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from functools import cached_property
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
 from frameworks.jobs.client import task_access
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
-from frameworks.jobs.protocol import Json
+from frameworks.jobs.protocol import FieldWarning, Json
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, NotFound, Unavailable, UnsupportedProtocol
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S
@@ -77,7 +77,7 @@ class SubmissionCalls(DefinitionCalls):
                 env = fields.table("env", body["job"].get("env", {}))
                 body["job"]["env"] = env | self._task_variables
             reply = self._send(post, request)
-        return Receipt(reply["number"], reply["job"], reply["warnings"])
+        return Receipt(reply["number"], reply["job"], _warnings(reply))
 
     @cached_property
     def _task_variables(self) -> dict[str, str]:
@@ -231,9 +231,20 @@ class SubmissionCalls(DefinitionCalls):
         """Send a signal to a submission's running tasks. Return the number of indices affected."""
         return self._act(number, "signal", indices, signal=signal)
 
-    def note(self, number: int, message: str, indices: Indices = None) -> int:
-        """Set the failure message of running indices. Return the number of indices affected."""
-        return self._act(number, "note", indices, message=message)
+    def note(
+        self,
+        number: int,
+        message: str,
+        indices: Indices = None,
+        *,
+        cause: Literal["memory", "error"] | None = None,
+    ) -> int:
+        """Set the failure message of running indices. Return the number of indices affected.
+
+        If an index then fails by exiting, its record gets `cause` instead of "exit". A master of
+        release 0.4.0 refuses `cause` with InvalidValue.
+        """
+        return self._act(number, "note", indices, message=message, cause=cause)
 
     def _act(self, number: int, action: str, indices: Indices, **body: object) -> int:
         if isinstance(indices, int | str):
@@ -264,6 +275,14 @@ def lacks_submissions(error: Exception) -> bool:
     # Release 0.3.0 validates the query before the path, so it may reject the parameters of an
     # unknown route instead of returning NotFound.
     return isinstance(error, InvalidValue) and "takes no parameters" in error.reason
+
+
+def _warnings(reply: Json) -> list[str]:
+    texts: list[str] = reply["warnings"]
+    if (known := reply.get("warning_fields")) is None:
+        # A master of release 0.4.0 sends only the text.
+        known = {warning: "kill_grace" for warning in texts if warning.startswith("kill_grace")}
+    return [FieldWarning(text, known[text]) if text in known else text for text in texts]
 
 
 def _dependency(given: Dependency | Receipt | int) -> Dependency:

@@ -94,9 +94,8 @@ def run(given: Options, operands: list[str]) -> int:
             credential=True,
         )
         show([f"{'' if 'parsable' in options else 'Submitted batch job '}{receipt.number}"])
-        for warning in receipt.warnings:
-            # Skip warnings about the grace period, which the user did not choose. Extra output can
-            # confuse Snakemake, which reads stderr together with the job number.
-            if not warning.startswith("kill_grace"):
-                complain("sbatch", warning, "warning")
+        # The user did not choose the grace period. Extra output can confuse Snakemake, which reads
+        # stderr together with the job number.
+        for warning in receipt.warnings_except("kill_grace"):
+            complain("sbatch", warning, "warning")
         return _wait(client, receipt.number) if "wait" in options else 0

@@ -1,9 +1,5 @@
 """The error that a command prints before it exits with 1."""
 
-# The prefix of the failure message that the launcher records if any process of the job was
-# OOM-killed.
-OUT_OF_MEMORY = "Out of memory"
-
 
 class SlurmError(Exception):
     """An error of a Slurm command.
@@ -14,6 +10,10 @@ class SlurmError(Exception):
 
 class UnknownJob(SlurmError):
     """The error for a job that does not exist. Client tools expect Slurm's exact message."""
+
+
+class OutOfMemory(SlurmError):
+    """The error with which a job's launcher ends if any process of the job was OOM-killed."""
 
 
 def invalid(option: str, value: str, reason: str) -> SlurmError:

@@ -7,7 +7,7 @@ from math import ceil
 
 from frameworks.jobs.client import Listing, Record, Submission
 from frameworks.slurm.core import file_names, job_ids, ranges
-from frameworks.slurm.core.errors import OUT_OF_MEMORY, invalid
+from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION
 from frameworks.slurm.core.options import Options, items
 
@@ -69,6 +69,24 @@ _END_REASONS = {
 }
 
 
+def _cause_of(record: Record) -> str:
+    if record.cause == "exit":
+        # If the launcher or the master was of release 0.4.0, only the text has the cause.
+        if record.message.startswith("Out of memory"):
+            return "memory"
+        if record.message.startswith("cannot"):
+            return "error"
+    return record.cause or ""
+
+
+def is_cancelling(record: Record) -> bool:
+    """Return whether a stopping job will end as CANCELLED."""
+    if record.cancelling is None:
+        # A master of release 0.4.0 sends only the text.
+        return record.message.startswith("cancelled")
+    return record.cancelling
+
+
 class Job:
     """One line of a listing: a job, an array element, or the pending elements of an array.
 
@@ -81,9 +99,7 @@ class Job:
 
     def __init__(self, of: Submission, record: Record, tasks: list[int], now_s: float) -> None:
         self.submission, self.record, self.tasks, self.now_s = of, record, tasks, now_s
-        self.state = _STATES.get(record.state) or _FAILURES.get(record.cause or "", "FAILED")
-        if self.state == "FAILED" and record.message.startswith(OUT_OF_MEMORY):
-            self.state = "OUT_OF_MEMORY"
+        self.state = _STATES.get(record.state) or _FAILURES.get(_cause_of(record), "FAILED")
         self.is_folded, self.step = False, ""
 
     def detail(self, name: str, missing: str = "") -> str:
@@ -144,15 +160,12 @@ class Job:
     @property
     def reason(self) -> str:
         """Slurm's reason code for why the job is pending or has ended."""
-        cause = self.record.cause or ""
+        cause = _cause_of(self.record)
         if self.state == "PENDING":
             return _WAITS.get(cause, "None")
         if cause == "dependency":
             return "DependencyNeverSatisfied"
-        # If the launcher cannot start the script, its failure message starts with "cannot".
-        if self.state == "FAILED" and (
-            cause == "error" or self.record.message.startswith("cannot")
-        ):
+        if self.state == "FAILED" and cause == "error":
             return "JobLaunchFailure"
         return _END_REASONS.get(self.state, "None")
 

@@ -7,7 +7,7 @@ import time
 
 from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import OUT_OF_MEMORY, SlurmError
+from frameworks.slurm.core.errors import OutOfMemory, SlurmError
 from frameworks.slurm.node import host, memory
 from frameworks.slurm.node.registry import Registry
 
@@ -119,24 +119,28 @@ def _run(task: Variables) -> int:
     code = _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
     # Check for OOM kills even after exit code 0, because scripts usually outlive a killed program.
     if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]):
-        reason = f"{OUT_OF_MEMORY}: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
+        reason = f"Out of memory: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
         host.write_all(files[1], f"slurmstepd: error: {reason}\n".encode())
-        raise SlurmError(reason)
+        raise OutOfMemory(reason)
     return code
 
 
-def _report(task: Variables, reason: str) -> None:
+def _report(task: Variables, error: SlurmError) -> None:
     """Report a failure's reason to the job scheduler, because the job may have no output file."""
     import site
 
-    sys.stderr.write(f"{reason}\n")
+    sys.stderr.write(f"{error}\n")
     site.main()
     from frameworks.jobs.client import JobClient
+    from mesos_py.errors import InvalidValue
 
     index = 0 if "MESOS_PY_LEADER_HOST" in task else int(task["MESOS_PY_INSTANCE"])
+    note = int(task["MESOS_PY_SUBMISSION"]), str(error).encode(errors="replace").decode(), [index]
     with JobClient.for_own_submission() as client:
-        text = reason.encode(errors="replace").decode()
-        client.note(int(task["MESOS_PY_SUBMISSION"]), text, [index])
+        try:
+            client.note(*note, cause="memory" if isinstance(error, OutOfMemory) else "error")
+        except InvalidValue:
+            client.note(*note)  # A master of release 0.4.0 takes no cause.
 
 
 def main() -> None:
@@ -152,5 +156,5 @@ def main() -> None:
     try:
         host.exit_like(_run(task))
     except SlurmError as error:
-        _report(task, str(error))
+        _report(task, error)
         sys.exit(1)

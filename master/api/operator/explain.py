@@ -11,6 +11,7 @@ from master.core.state.disclosure import HIDDEN, Disclosure
 from master.core.state.records import Framework
 from mesos_py.allocation import Standing
 from mesos_py.base.clock import Now
+from mesos_py.model.findings import Decision
 from mesos_py.resources import Resources
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
@@ -19,14 +20,18 @@ from mesos_py.v1 import types_pb2 as pb
 
 def explain_framework(c: Cluster, framework: Framework, now: Now) -> op.Response.Explain.Framework:
     live = framework.framework_id in c.frameworks
+    findings = explain.findings(c, framework, now) if live else ["the framework has ended"]
     entry = op.Response.Explain.Framework(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         name=framework.info.name,
-        findings=explain.findings(c, framework, now) if live else ["the framework has ended"],
+        findings=findings,
         offers_sent=framework.offers_sent,
         requests=framework.requests,
         standings=_messages(explain.framework_standings(c, framework)) if live else (),
     )
+    for position, finding in enumerate(findings):
+        if isinstance(finding, Decision):
+            entry.decisions.add(finding=position, need=finding.need)
     if framework.last_offer_wall_s is not None:
         entry.last_offer_time = framework.last_offer_wall_s
     for tally in framework.refusals.values():

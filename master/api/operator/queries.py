@@ -71,6 +71,7 @@ class Queries:
             entry = explain_framework(c, framework, now)
             if task is not None:
                 entry.findings[:] = explain.task_findings(c, framework, task)
+                del entry.decisions[:]
             response.frameworks.append(entry)
         elif call.explain.role:
             caller.require(Action.VIEW_ROLES, call.explain.role)

@@ -55,9 +55,10 @@ def _apply_gone(c: Cluster, agent_id: str, now: Now) -> None:
         recovery.stop_expecting(c, agent_id)
 
 
-def send_shutdown(c: Cluster, agent: Agent, why: str) -> None:
+def send_shutdown(c: Cluster, agent: Agent, why: str, *, machine_down: bool = False) -> None:
     """Tell the agent, if it is connected, to kill its tasks and shut down."""
-    command = agent_pb2.Event.Shutdown(message=f"agent {agent.agent_id} was {why}")
+    message = f"agent {agent.agent_id} was {why}"
+    command = agent_pb2.Event.Shutdown(message=message, machine_down=machine_down)
     c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN, shutdown=command))
 
 

@@ -304,19 +304,22 @@ def remove(
     now: Now,
     state: TaskState.ValueType = TASK_LOST,
     reason: pb.TaskStatus.Reason.ValueType = pb.TaskStatus.REASON_AGENT_REMOVED,
+    *,
+    machine_down: bool = False,
 ) -> None:
     """Remove an agent permanently, once the registry reflects the removal.
 
     Its tasks move to `state`. The default, TASK_LOST, also applies to partition-aware frameworks.
     """
+    message = f"agent removed: {why}"
     gone = pb.OPERATION_GONE_BY_OPERATOR if agent.agent_id in c.gone else None
-    operation_status.agent_lost(c, agent, gone, f"agent removed: {why}", now)
-    lost = _detach(c, agent, f"agent removed: {why}", now)
+    operation_status.agent_lost(c, agent, gone, message, now)
+    lost = _detach(c, agent, message, now)
     forget(c, agent.agent_id)
     c.counters["agents_removed"] += 1
     lost += c.unreachable_tasks_on(agent.agent_id)
     for framework, task in lost:
-        _report(c, framework, task, state, f"agent removed: {why}", now, reason)
+        _report(c, framework, task, state, message, now, reason, machine_down=machine_down)
         task.state = master_updates.for_framework(framework, state)
         c.complete(framework, task, now)
 
@@ -382,6 +385,8 @@ def _report(
     why: str,
     now: Now,
     reason: pb.TaskStatus.Reason.ValueType = pb.TaskStatus.REASON_AGENT_REMOVED,
+    *,
+    machine_down: bool = False,
 ) -> None:
     status = master_updates.master_status(
         task.task_id,
@@ -391,6 +396,8 @@ def _report(
         why,
         now,
     )
+    if machine_down:
+        status.machine_down = True
     if state == TASK_UNREACHABLE:
         master_updates.set_unreachable_time(status, c.agents[task.agent_id])
         # The task may return, so do not record an end time.

@@ -122,8 +122,8 @@ def _shut_down_agent(c: Cluster, agent_id: str, now: Now) -> None:
         return  # The machine is already up again and the agent was readmitted.
     agent = c.agents.get(agent_id)
     if agent is not None:
-        decommission.send_shutdown(c, agent, MACHINE_DOWN)
-        liveness.remove(c, agent, MACHINE_DOWN, now)
+        decommission.send_shutdown(c, agent, MACHINE_DOWN, machine_down=True)
+        liveness.remove(c, agent, MACHINE_DOWN, now, machine_down=True)
     elif agent_id in c.expected:
         recovery.stop_expecting(c, agent_id)
 

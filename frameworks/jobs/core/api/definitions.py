@@ -15,6 +15,7 @@ from frameworks.jobs.core.spec.volume import role_for
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
+from frameworks.jobs.protocol import FieldWarning
 from mesos_py.base.ids import check_id
 from mesos_py.builders.secrets import secret_variable
 from mesos_py.config import fields
@@ -158,12 +159,14 @@ def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> 
 
     Also sets `version.gates`.
     """
-    spec, warnings = version.spec, []
+    spec = version.spec
+    warnings: list[str] = []
     planned = {each.spec.name: each.spec.after for each in pending}
     for name in (each for each in spec.after if each not in planned):
         parent = find_parent(s, version, name)
         if parent is None:
-            warnings.append(f"after: job {name!r} does not exist, so this job waits for it")
+            text = f"after: job {name!r} does not exist, so this job waits for it"
+            warnings.append(FieldWarning(text, "after"))
         elif spec.schedule and parent.type == BATCH:
             reason = "is a batch job, but a job with a schedule can wait only for services"
             raise InvalidValue("after", name, reason)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from frameworks.jobs.core.api.changes import supersedes_runs
 from frameworks.jobs.core.placement import gangs
@@ -15,6 +15,14 @@ from mesos_py.errors import Unavailable
 
 # A dry run tries to place at most this many instances, to keep the request fast.
 MAX_TRIED: Final = 10_000
+
+
+class Unplaced(NamedTuple):
+    """The keys of a dry run's reply that describe the instances that would not fit."""
+
+    unplaced: int = 0
+    unplaced_reason: str | None = None
+    lacks_cpus: bool = False
 
 
 def replaced(job: Job, version: Version) -> list[Attempt]:
@@ -56,7 +64,7 @@ def unknown_attributes(s: State, version: Version) -> list[str]:
     ]
 
 
-def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
+def unplaced(s: State, job: Job, version: Version) -> Unplaced:
     """Return how many instances of a version would not fit on the cluster, and why.
 
     The resources of the instances that the version replaces count as free. Raises Unavailable until
@@ -65,15 +73,15 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
     spec, watched = version.spec, s.watch(version, None)
     if watched is None:
         if problem := s.framework_for(version).problem:
-            return spec.instances, problem
+            return Unplaced(spec.instances, problem)
         raise Unavailable("the state of the agents is being loaded; try again")
     ended = set(job.attempts.values() if job.type == BATCH else replaced(job, version))
     room = Room(watched.view, version.role, (), watched)
     for attempt in ended:
         release(room, job, attempt)
     if spec.task.gang:
-        obstacle = gangs.plan(s, job, version, room, ended).obstacle
-        return (spec.instances, obstacle) if obstacle else (0, None)
+        _, obstacle, lacks_cpus = gangs.plan(s, job, version, room, ended)
+        return Unplaced(spec.instances, obstacle, lacks_cpus) if obstacle else Unplaced()
     kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
     if job.type == SYSTEM:
         used = {each.agent_id for each in kept}
@@ -89,7 +97,8 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
         else:
             placer.take(agent, slot, "")
     if left:
-        return len(left) + len(slots[MAX_TRIED:]), placer.explain(left[0])
+        count = len(left) + len(slots[MAX_TRIED:])
+        return Unplaced(count, placer.explain(left[0]), placer.lacks_cpus(left[0]))
     surges = job.type != BATCH and (spec.update.canary or not spec.update.unavailable)
     if (
         surges
@@ -97,5 +106,5 @@ def unplaced(s: State, job: Job, version: Version) -> tuple[int, str | None]:
         and slots
         and (reason := Placer(s, job, version, watched).explain(slots[0]))
     ):
-        return 1, f"the update needs an additional instance: {reason}"
-    return 0, None
+        return Unplaced(1, f"the update needs an additional instance: {reason}")
+    return Unplaced()

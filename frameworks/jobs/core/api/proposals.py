@@ -14,6 +14,7 @@ from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates import checks as template_checks
+from frameworks.jobs.protocol import FieldWarning
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.model.stopping import grace_warning
 from mesos_py.security.authorization.actions import Action
@@ -101,7 +102,8 @@ def advice(scheduler: JobScheduler, version: Version) -> list[str]:
     warnings = template_checks.check(s, version)
     warnings += filter(None, [ranks.describe_split(s, version)])
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:
-        warnings += filter(None, [grace_warning("kill_grace", spec.kill_grace_s, limits)])
+        text = grace_warning("kill_grace", spec.kill_grace_s, limits)
+        warnings += [FieldWarning(text, "kill_grace")] if text else []
     return warnings
 
 

@@ -180,14 +180,12 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         "restarts": dry_run.restarts(job, version),
     }
     if is_dry:
-        count, reason = dry_run.unplaced(s, job, version)
+        unplaced = dry_run.unplaced(s, job, version)
         warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
         run = max(job.runs, default=0) + 1 if changes.starts_run(s, job, version) else None
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
-        return (
-            reply | details | {"unplaced": count, "unplaced_reason": reason, "user": version.user}
-        )
+        return reply | details | unplaced._asdict() | {"user": version.user}
     reply = _finish(s, caller, job, "apply", body, proposals.install(s, caller, proposal))
     # `adoption.confirm` makes one registry write per instance, so call it after the apply's atomic
     # write has ended.

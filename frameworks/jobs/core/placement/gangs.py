@@ -24,6 +24,7 @@ class Plan(NamedTuple):
 
     members: list[tuple[CellAgent, Claim]]
     obstacle: str = ""
+    lacks_cpus: bool = False
 
     @property
     def counts(self) -> Counter[str]:
@@ -82,7 +83,8 @@ def _fill(placer: Placer, spec: JobSpec, seed: str) -> Plan:
     if len(members) == spec.instances:
         return Plan(members)
     fitting = f"{len(members)} of the gang's {spec.instances} instances fit"
-    return Plan([], f"{fitting}; {placer.explain(Slot(len(members)))}")
+    slot = Slot(len(members))
+    return Plan([], f"{fitting}; {placer.explain(slot)}", placer.lacks_cpus(slot))
 
 
 def _take_members(placer: Placer, spec: JobSpec, seed: str) -> list[tuple[CellAgent, Claim]]:

@@ -244,6 +244,21 @@ class Placer:
             return f"{text} (the instance's volume is on that agent)"
         return text
 
+    def lacks_cpus(self, slot: Slot) -> bool:
+        """Return whether an instance would fit on some agent if only other tasks freed CPUs."""
+        size, room, now_s = self.size_of(slot), self._room, self._s.now.wall_s
+        for agent in self.agents_for(slot):
+            free = usable(room.free(agent))
+            if (
+                [name for name, _, _ in free.shortfalls(size)] == ["cpus"]
+                and usable(room.total(agent)).contains(size)
+                and not (room.view.is_surplus(agent) and "gpus" in free.scalars)
+                and not maintenance_of(agent.unavailability).excludes(now_s, self._limit_s)
+                and not self.unsuitable(agent, slot)
+            ):
+                return True
+        return False
+
     def _obstacle(self, agent: CellAgent, slot: Slot) -> str:
         if reason := self.unsuitable(agent, slot):
             return reason

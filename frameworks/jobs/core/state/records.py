@@ -224,8 +224,9 @@ class Attempt:
     deadline_s: float | None = None
     # Whether the task must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
-    # The failure message that was set for the task through the submission's "note" action.
+    # The failure message and cause that were set through the submission's "note" action.
     note: str = field(default="", metadata=FORMAT_5)
+    note_cause: str = field(default="", metadata={"format": 6})
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
     rendering: Rendering | None = field(default=None, init=False)

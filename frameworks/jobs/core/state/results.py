@@ -49,6 +49,8 @@ def _store(
         return
     is_gang = job.version_of(attempt).spec.task.gang is not None
     index = 0 if is_gang else attempt.index
+    if state != "succeeded" and cause == "exit":
+        cause = attempt.note_cause or cause
     task = attempt.task_id.removeprefix(job.task_prefix)
     result = Result(task, attempt.host, attempt.start_s, round(s.now.wall_s, 3), state, cause)
     result.restarts = run.restarts if is_gang else run.submission.restarts(index)

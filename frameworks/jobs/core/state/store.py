@@ -13,7 +13,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update,
 from frameworks.jobs.core.state.submission import Submission
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 5
+FORMAT: Final = 6
 # Records are written in the oldest storage format that can represent them, so that release 0.3.0
 # can read them until a job uses a newer feature. Each new dataclass field declares its format in
 # its `metadata`.
@@ -87,7 +87,7 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
-    # Older formats need no conversion, because formats 2 to 5 only added fields.
+    # Older formats need no conversion, because formats 2 to 6 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Attempt
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
@@ -58,6 +59,12 @@ class Progress:
             return "pending"
         result = self.submission.results.get(index)
         return "cancelled" if result is None or result.state == "pending" else result.state
+
+    def is_cancelled(self, index: int) -> bool:
+        """Return whether a live index was cancelled, alone or with its whole run."""
+        if self.job is None or (run := self.job.runs.get(RUN)) is None:
+            return False
+        return run.state == "stopped" or index_sets.has(index_sets.unpack(run.cancelled), index)
 
     def _is_queued(self, index: int) -> bool:
         if (run := self.run) is None:

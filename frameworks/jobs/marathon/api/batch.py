@@ -13,6 +13,7 @@ from frameworks.jobs.marathon.api import definitions, deployments, merging, orde
 from frameworks.jobs.marathon.api.calls import APP_NAME, Call, Json, Refusal, invalid
 from frameworks.jobs.marathon.api.deployments import STOP, STOP_STEP, Deployment
 from frameworks.jobs.marathon.api.group_store import Record, parents
+from frameworks.jobs.protocol import field_of
 from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.v1.jobs_pb2 import Response
 
@@ -301,7 +302,7 @@ class Batch:
             s.save(job, job.current)
         deployments.join(call, job, deployment_id, before, self._step(job))
         changes.finish(s, call.caller, job, "apply", outcome)
-        call.warnings += [each for each in outcome.warnings if not each.startswith("after:")]
+        call.warnings += [each for each in outcome.warnings if field_of(each) != "after"]
 
 
 def _is_new(job: Job) -> bool:

@@ -61,6 +61,8 @@ def test_launch_handed_back_by_its_agent_is_repeated_without_retries(state, fiel
         status("KILLED", "AGENT_DRAINING"),
         status("FAILED", "AGENT_DRAINING"),
         status("GONE_BY_OPERATOR", "AGENT_DRAINING"),
+        status("LOST", "AGENT_REMOVED", machine_down=True),
+        # From a master before 0.5.0.
         status(
             "LOST",
             "AGENT_REMOVED",

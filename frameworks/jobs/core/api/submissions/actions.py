@@ -148,9 +148,11 @@ def _signal(call: _Call) -> Json:
 
 def _note(call: _Call) -> Json:
     text = " ".join(fields.text("message", call.body.get("message")).split())
+    given = call.body.get("cause")
+    cause = "" if given is None else fields.choice("cause", given, "memory", "error")
     for each in (tasks := call.tasks()):
         assert call.job is not None
-        each.note = shortened(text, MAX_MESSAGE)
+        each.note, each.note_cause = shortened(text, MAX_MESSAGE), cause
         call.s.save(call.job, each)
         call.s.journal.seal()
     return {"count": min(len(tasks), len(call.indices))}
@@ -161,5 +163,5 @@ ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
     "cancel": (_cancel, ("grace",)),
     "requeue": (_requeue, ("failed",)),
     "signal": (_signal, ("signal",)),
-    "note": (_note, ("message",)),
+    "note": (_note, ("message", "cause")),
 }

@@ -20,6 +20,7 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions import conditions, endings
+from frameworks.jobs.protocol import field_of
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
@@ -63,15 +64,16 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)
     if fields.boolean("dry_run", body.get("dry_run", False)):
-        count, obstacle = dry_run.unplaced(s, job, version)
-        plan = {"unplaced": count, "unplaced_reason": obstacle, "user": version.user}
+        plan = dry_run.unplaced(s, job, version)._asdict() | {"user": version.user}
         return plan | {"warnings": warnings + dry_run.unknown_attributes(s, version)}
     s.files.hold(job, version)
     outcome = proposals.install(s, caller, proposals.Proposal(job, version, warnings, 0))
     s.ledger.add(submission, job)
     endings.activate(s, submission)
     changes.finish(s, caller, job, "apply", outcome)
-    return {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
+    reply = {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
+    about = {text: field for text in outcome.warnings if (field := field_of(text))}
+    return reply | {"warning_fields": about} if about else reply
 
 
 def _checksum(body: Json) -> int:

@@ -134,6 +134,8 @@ def _record(progress: Progress, index: int, wait_cause: str) -> Json:
         restarts = progress.run.restarts
     if (attempt := progress.live.get(index)) is not None:
         view |= _live(submission, attempt)
+        if state == "stopping":
+            view["cancelling"] = progress.is_cancelled(index)
     elif state == "pending":
         view["cause"] = wait_cause
     elif result is None or result.state == "pending":

@@ -30,7 +30,7 @@ def scheduler(monkeypatch, tmp_path):
 
     monkeypatch.setattr(JobClient, "request", request)
     monkeypatch.setattr(waiting, "_FIRST_PAUSE_S", 0)
-    monkeypatch.setattr(dry_run, "unplaced", lambda *_: (0, None))
+    monkeypatch.setattr(dry_run, "unplaced", lambda *_: dry_run.Unplaced())
     monkeypatch.chdir(tmp_path)
     return made
 

@@ -69,12 +69,19 @@ def test_scheduling_options_become_job_fields(submit):
         ("less than 32 MB of mem free", "1h", "waiting: REASON\n"),
     ],
 )
-def test_job_without_room_is_told_whether_pausing_can_help(
+def test_released_masters_text_tells_a_job_whether_pausing_can_help(
     cli, monkeypatch, reason, limit, expected
 ):
-    monkeypatch.setattr(dry_run, "unplaced", lambda *_: (1, reason))
+    reply = {"unplaced": 1, "unplaced_reason": reason}
+    monkeypatch.setattr(dry_run.Unplaced, "_asdict", lambda _: reply)
     ended = cli("run", "--detach", "--time-limit", limit, "true")
     assert expected.replace("REASON", reason) in ended.err
+
+
+@pytest.mark.parametrize(("reason", "lacks_cpus"), [("busy", True), ("no cpus free", False)])
+def test_pausing_hint_does_not_depend_on_the_wording(cli, monkeypatch, reason, lacks_cpus):
+    monkeypatch.setattr(dry_run, "unplaced", lambda *_: dry_run.Unplaced(1, reason, lacks_cpus))
+    assert ("by pausing" in cli("run", "--detach", "true").err) is lacks_cpus
 
 
 def test_priority_and_preemptible_become_job_fields(submit):

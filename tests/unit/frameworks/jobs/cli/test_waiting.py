@@ -8,6 +8,7 @@ from frameworks.jobs.cli import waiting
 from frameworks.jobs.client import JobClient
 from frameworks.jobs.core.api import waits
 from mesos_py.errors import MasterUnreachable, NotFound
+from mesos_py.model.findings import Decision
 from tests.kit.job_world.world import World, system
 
 OUTAGE = MasterUnreachable("down")
@@ -68,7 +69,7 @@ def test_wait_returns_the_result_of_its_own_run(apply, cli, state, code):
 @pytest.mark.parametrize("options", [(), ("--wait-timeout", "0s")])
 def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkeypatch, options):
     apply()
-    findings = ["(need 'ab'): a limit", "(need 'a'): starts in 2 h", "rank 1 of 2 roles"]
+    findings = [Decision("a limit", "ab"), Decision("starts in 2 h", "a"), "rank 1 of 2 roles"]
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
     monkeypatch.setattr(JobClient, "explain", lambda *_: findings)
 
@@ -80,7 +81,7 @@ def test_blocked_job_shows_the_masters_findings_about_it_only(apply, cli, monkey
 
 def test_status_passes_on_the_advice_to_set_a_time_limit(apply, cli, monkeypatch):
     apply()
-    advice = "(need 'a'): --time-limit 10m would start it now"
+    advice = Decision("--time-limit 10m would start it now", "a")
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
     monkeypatch.setattr(JobClient, "explain", lambda *_: [advice])
 
@@ -91,12 +92,12 @@ def test_job_far_back_in_its_queue_shows_why_the_first_job_waits(apply, cli, mon
     apply()
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
     monkeypatch.setattr(
-        JobClient, "explain", lambda *_: ["other", "(need 'b'): x", "(need 'c'): y"]
+        JobClient, "explain", lambda *_: ["other", Decision("x", "b"), Decision("y", "c")]
     )
 
     reason = cli("job", "status", "a", "--json").json["waits"][-1]["reason"]
 
-    assert reason.endswith("the first: (need 'b'): x")
+    assert reason.endswith("the first: x")
 
 
 def test_wait_continues_and_rarely_asks_again_if_the_master_does_not_explain(job, monkeypatch):

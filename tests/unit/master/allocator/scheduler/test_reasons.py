@@ -32,6 +32,7 @@ def why(h, framework_id="f"):
 def test_reason_names_the_need_and_counts_the_tasks_that_are_preempted_for_it():
     h = waiting(cost=0.0)
     assert why(h) == "its next task of cpus:1 (need 'job'): 1 task is being preempted for it"
+    assert why(h).need == "job"
     wants(h, 2, "cpus:1", gang=True)
     h.advance(1.0)
     assert why(h) == "the gang of 2 x cpus:1: 2 tasks are being preempted for it"

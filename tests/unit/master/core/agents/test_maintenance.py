@@ -190,10 +190,16 @@ def test_machine_down_shuts_down_its_agents_and_loses_their_tasks(aware):
     [status] = [each.update.status for each in kinds if each.HasField("update")]
     assert (status.state, status.reason) == (pb.TASK_LOST, pb.TaskStatus.REASON_AGENT_REMOVED)
     assert "down for maintenance" in status.message
+    assert status.machine_down
     assert scene.other.id in scene.world.cluster.agents
     assert f"agent/{scene.agent.id}" not in scene.world.records
     assert [each.mode for each in scene.record().machines] == [pb.MachineInfo.DOWN]
     scene.world.check()
+
+
+def test_shutdown_order_for_maintenance_has_a_typed_cause(scene):
+    scene.down()
+    assert [each.shutdown.machine_down for each in scene.agent.take()] == [True]
 
 
 def test_machine_down_has_no_effect_until_it_is_persisted(scene):

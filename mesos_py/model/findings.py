@@ -1,0 +1,22 @@
+"""The findings of EXPLAIN that clients must be able to tell from the others."""
+
+from __future__ import annotations
+
+from typing import Self
+
+
+class Decision(str):
+    """A finding that states the allocator's decision about the waiting tasks of one need.
+
+    This is a `str` because findings are lists of strings in the public interfaces.
+
+    Attributes:
+        need: The name of the need, or "" if it has none.
+    """
+
+    need: str
+
+    def __new__(cls, text: str, need: str = "") -> Self:
+        decision = super().__new__(cls, text)
+        decision.need = need
+        return decision

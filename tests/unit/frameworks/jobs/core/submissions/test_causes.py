@@ -1,0 +1,77 @@
+"""The typed causes with which clients tell the outcomes of submissions apart."""
+
+import pytest
+
+from frameworks.jobs.client import Receipt
+from frameworks.jobs.client.submissions import _warnings
+from frameworks.jobs.core.api import proposals
+from mesos_py.errors import InvalidValue
+from mesos_py.model.stopping import GraceLimits
+
+
+@pytest.mark.parametrize(("code", "expected"), [(1, "memory"), (0, "exit")])
+def test_noted_cause_survives_a_failover_and_applies_only_to_a_failure(world, code, expected):
+    number = world.submit(f"run_s=5 code={code}")
+    world.run_for(1)
+    assert world.shell.records["jobs/format"] == b"5"
+    world.act(number, "note", message="any words", cause="memory")
+    world.fail_over()
+    world.finish(number)
+    assert world.column(number, "cause") == [expected]
+    assert world.shell.records["jobs/format"] == b"6"
+
+
+def test_noted_cause_does_not_hide_a_timeout(world):
+    number = world.submit("run_s=500", timeout="5s")
+    world.run_for(1)
+    world.act(number, "note", message="any words", cause="error")
+    world.finish(number)
+    assert world.column(number, "cause") == ["timeout"]
+
+
+def test_note_with_an_unknown_cause_is_refused(world):
+    with pytest.raises(InvalidValue, match="cause: 'lost': must be one of memory, error"):
+        world.act(world.submit(), "note", message="any words", cause="lost")
+
+
+def test_stopping_record_says_whether_it_was_cancelled(world):
+    number = world.submit("run_s=500 stop_s=50", instances=2, kill_grace="1m")
+    world.run_for(1)
+    world.act(number, "cancel", indices="0")
+    world.act(number, "requeue", indices="1")
+    assert world.column(number, "state", "cancelling") == [("stopping", True), ("stopping", False)]
+    world.act(number, "cancel")
+    assert world.column(number, "cancelling") == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"cpus": 64}, True),
+        ({"cpus": 30, "instances": 2, "gang": {}}, True),
+        ({"cpus": 65}, False),
+        ({"cpus": 64, "resources": {"licenses": 1}}, False),
+        ({"cpus": 64, "require": {"rack": "none"}}, False),
+    ],
+)
+def test_dry_run_says_whether_only_free_cpus_are_lacking(world, fields, expected):
+    world.add_host(64, "licenses:1")
+    world.submit("run_s=500", cpus=30, resources={"licenses": 1})
+    world.run_for(5)
+    body = {"job": {"command": "true", **fields}, "dry_run": True}
+    reply = world.request("POST", "/submissions", body)
+    assert reply["unplaced"]
+    assert reply["lacks_cpus"] is expected
+
+
+def test_grace_warning_is_recognized_whatever_its_wording(world, monkeypatch):
+    world.shell.core.grace_limits = GraceLimits(max_seconds=1, revocation_seconds=1)
+    monkeypatch.setattr(proposals, "grace_warning", lambda *_: "too long")
+    reply = world.request("POST", "/submissions", {"job": {"command": "true", "kill_grace": "9s"}})
+    receipt = Receipt(1, "j", _warnings(reply))
+    assert (receipt.warnings, receipt.warnings_except("kill_grace")) == (["too long"], [])
+
+
+def test_grace_warning_of_a_released_master_is_recognized_by_its_text():
+    receipt = Receipt(1, "j", _warnings({"warnings": ["kill_grace is capped", "other"]}))
+    assert receipt.warnings_except("kill_grace") == ["other"]
