@@ -244,13 +244,17 @@ def _posix_launcher(
 ) -> Launcher:
     flags, work_dir = base.flags, str(base.work_dir)
     on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
-    launcher = Launcher(work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s)
-    launcher.users = Users(switch=flags.switch_user)
-    launcher.temp_dirs = sandboxes.temp_dirs
-    launcher.private_volumes = bool(flags.isolate_users)
-    if flags.image_providers:
-        launcher.images = ImageRuntime(vars(flags), work_dir, base.metrics)
-    return launcher
+    return Launcher(
+        work_dir,
+        shell,
+        fetcher,
+        on_loss,
+        flags.recovery_timeout_s,
+        users=Users(switch=flags.switch_user),
+        temp_dirs=sandboxes.temp_dirs,
+        images=ImageRuntime(vars(flags), work_dir, base.metrics) if flags.image_providers else None,
+        private_volumes=bool(flags.isolate_users),
+    )
 
 
 def _router(base: Foundation, launcher: Launcher, docker: DockerLauncher | None) -> Router:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from agent.containers.events import ContainerEvents
-from agent.containers.launcher import STOPPED
+from agent.containers.posix.containers import STOPPED
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ContainerSpec, ExecutorKey, RefreshTemplates
 from agent.core.state.records import Task

@@ -21,7 +21,7 @@ from agent.containers.docker.retries import Attempts, retry_forever
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.docker.users.provision import UserProvisioner
 from agent.containers.docker.users.shipped_files import move_out_of_reach
-from agent.containers.launcher import STOPPED
+from agent.containers.posix.containers import STOPPED
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
 from agent.os_level import sandbox

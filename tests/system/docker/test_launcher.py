@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from agent.containers.docker.launcher import GONE
-from agent.containers.launcher import STOPPED
+from agent.containers.posix.containers import STOPPED
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from mesos_py.errors import Refused, Unavailable

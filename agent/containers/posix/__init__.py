@@ -1,0 +1,1 @@
+"""The parts of the posix containerizer, which `agent.containers.launcher` combines."""
