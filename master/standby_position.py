@@ -15,6 +15,7 @@ from master.core.state.registry import CLUSTER
 from master.leadership import Leadership
 from master.position_file import PositionFile
 from master.registry.zookeeper import ZooKeeperStorage
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.v1.registry_pb2 import Cluster, Position
@@ -50,7 +51,7 @@ async def follow(storage: ZooKeeperStorage, file: PositionFile, leadership: Lead
     try:
         while True:
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _MAX_POLL_S)
+            pause_s = next_delay_s(pause_s, _MAX_POLL_S)
             try:
                 value = await storage.peek(CLUSTER) if leadership.term is None else None
                 if value and leadership.term is None:

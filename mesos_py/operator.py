@@ -23,6 +23,7 @@ import grpc
 
 from mesos_py.base import master_address
 from mesos_py.base.address import Address, parse_address
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
 from mesos_py.errors import (
@@ -762,7 +763,7 @@ class _Retry:
         if time.monotonic() + self._pause_s > self._until:
             return False
         time.sleep(self._pause_s)
-        self._pause_s = min(2 * self._pause_s, _MAX_PAUSE_S)
+        self._pause_s = next_delay_s(self._pause_s, _MAX_PAUSE_S)
         return True
 
 

@@ -16,6 +16,7 @@ from agent.api.access.sandboxes import MayRead, SandboxDenied
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
 from agent.sandboxes.logfile import LogFile, part_name
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 from mesos_py.model.task_output import (
@@ -114,7 +115,7 @@ class OutputReader:
             ready = await asyncio.to_thread(self._ready, cursors)
             if ready or loop.time() >= deadline:
                 return ready
-            pause_s = min(2 * pause_s, max(_MAX_POLL_S, self._waiting * _POLL_S_PER_CURSOR))
+            pause_s = next_delay_s(pause_s, max(_MAX_POLL_S, self._waiting * _POLL_S_PER_CURSOR))
             if len(cursors) <= len(FILES) and cursors[0].key in self._echoing:
                 pause_s = min(pause_s, _ECHO_POLL_S)
 

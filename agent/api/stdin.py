@@ -11,6 +11,7 @@ from agent.api.access.logins import Context, ExecutorCaller, Logins
 from agent.containers.stdin import StdinWriter
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unavailable, shown
 from mesos_py.model.task_input import INPUT_WAIT_S, MAX_CHUNK_BYTES, STDIN_LABEL, with_data
 from mesos_py.security.authorization.actions import Action
@@ -72,7 +73,7 @@ class InputService(AgentInputServicer):
                             reason = f"is beyond the {response.received} bytes received"
                             raise InvalidValue("offset", request.offset, reason)
                     await asyncio.sleep(pause_s)
-                    pause_s = min(2 * pause_s, _MAX_POLL_S)
+                    pause_s = next_delay_s(pause_s, _MAX_POLL_S)
         if response is None:
             raise Unavailable(f"cannot write to task {shown(request.task_id)}: {problem}")
         return response

@@ -26,13 +26,13 @@ from agent.core.recovery import agent_record
 from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
-from agent.os_level.processes import become_subreaper
 from agent.os_level.sandbox import SUPERVISORS
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.temporary import TempDirs
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock
+from mesos_py.base.prctl import become_subreaper
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs

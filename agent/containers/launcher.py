@@ -29,11 +29,11 @@ from agent.core.state.check_state import Outcome
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.runner import IsolatorRunner
-from agent.os_level.processes import become_subreaper
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
 from agent.os_level.users import Users
 from agent.sandboxes.temporary import TempDirs
+from mesos_py.base.prctl import become_subreaper
 from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources

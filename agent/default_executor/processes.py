@@ -20,7 +20,6 @@ from agent.os_level import sandbox, volume_links
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     Processes,
-    become_subreaper,
     leads_session,
     start_ticks,
 )
@@ -31,6 +30,7 @@ from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
 from agent.volumes.secrets import SecretStore
+from mesos_py.base.prctl import become_subreaper
 from mesos_py.errors import MesosPyError
 from mesos_py.v1 import types_pb2 as pb
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 from agent.core.state.effects import ContainerSpec
 from agent.isolation.base import NOTHING, Container, Isolator, Limitation, Preparation, Recovered
 from agent.isolation.posix import PosixIsolator
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -154,7 +155,7 @@ class IsolatorRunner:
                 found = self._end(container_id)
             except Unavailable as error:
                 log.warning("container processes did not exit", container=container_id, error=error)
-                later_s = min(retry_s * 2, MAX_RETRY_S)
+                later_s = next_delay_s(retry_s, MAX_RETRY_S)
                 self._later(loop, retry_s, self.end, container_id, on_exited, later_s)
             else:
                 loop.call_soon_threadsafe(on_exited, found)
@@ -214,7 +215,7 @@ class IsolatorRunner:
                         error=error,
                     )
             if not clean:
-                later_s = min(retry_s * 2, MAX_RETRY_S)
+                later_s = next_delay_s(retry_s, MAX_RETRY_S)
                 self._later(loop, retry_s, self.cleanup, container_id, later_s)
 
         self._submit(container_id, work)

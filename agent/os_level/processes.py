@@ -13,7 +13,6 @@ The warden imports this module, so it may only depend on the standard library.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import signal
 import time
@@ -22,7 +21,6 @@ from typing import Final, NamedTuple
 
 # Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
-_PR_SET_CHILD_SUBREAPER: Final = 36
 _ZOMBIE: Final = b"Z"
 # OOM killer adjustment of this process; -1000 exempts it.
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
@@ -31,14 +29,6 @@ OOM_SCORE: Final = "/proc/self/oom_score_adj"
 IDENTIFY_RETRY_S: Final = 0.002
 _IDENTIFY_TIMEOUT_S: Final = 2.0
 _NO_ENVIRONMENT_S: Final = 0.1
-
-
-def become_subreaper() -> None:
-    """Make orphaned descendants reparent to this process. Raises OSError."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"prctl(PR_SET_CHILD_SUBREAPER): {os.strerror(number)}")
 
 
 def reset_oom_score(score_file: str) -> None:

@@ -13,8 +13,8 @@ from typing import Final
 from frameworks.mpi.backends.base import Backend, Launch
 from frameworks.mpi.core.streams import Chunk
 from frameworks.mpi.requests import ProxyRequests
-from frameworks.runtime.tether import tethered
 from mesos_py import MesosPyError
+from mesos_py.base.prctl import tethered
 from mesos_py.security import identity
 
 _CHUNK: Final = 256 * 1024

@@ -1,6 +1,6 @@
-"""The former name of `frameworks.runtime.tether`, which stays runnable."""
+"""The former name of `mesos_py.base.prctl`, which stays runnable."""
 
-from frameworks.runtime.tether import main
+from mesos_py.base.prctl import main
 
 if __name__ == "__main__":
     main()

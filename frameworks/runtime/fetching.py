@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from frameworks.runtime.sandbox_access import SandboxAccess
 from mesos_py.errors import MesosPyError
-from mesos_py.security.tls import tls_errors
+from mesos_py.http import blocking
 
 _READ: Final = 1 << 18
 _OK: Final = 200
@@ -58,7 +58,7 @@ class Fetcher:
         """Create a client with `timeout_s` as its connect and read timeout."""
         self._timeout_s = timeout_s
         self._access = access or SandboxAccess()
-        self._connections: dict[_Origin, http.client.HTTPConnection] = {}
+        self._connections: dict[_Origin, blocking.Connection] = {}
         self._sockets: dict[_Origin, socket.socket] = {}
         self._closed = False
 
@@ -91,9 +91,8 @@ class Fetcher:
                 raise FetchError(
                     file, f"connection closed {remaining} bytes before its end", FetchFault.HOST
                 )
-        except (OSError, http.client.HTTPException) as error:
-            reason = tls_errors.explain(str(error)) or str(error) or type(error).__name__
-            raise FetchError(file, reason, FetchFault.HOST) from None
+        except blocking.FAILURES as error:
+            raise FetchError(file, blocking.describe(error), FetchFault.HOST) from None
         finally:
             if not complete:
                 self._drop(origin)
@@ -118,14 +117,9 @@ class Fetcher:
             # The server closed the idle connection; retry on a new one.
             return self._request(host, path, first, last)
 
-    def _connect(self, scheme: str, host: str) -> http.client.HTTPConnection:
-        connection = (
-            http.client.HTTPSConnection(
-                host, timeout=self._timeout_s, context=self._access.ssl_context()
-            )
-            if scheme == "https"
-            else http.client.HTTPConnection(host, timeout=self._timeout_s)
-        )
+    def _connect(self, scheme: str, host: str) -> blocking.Connection:
+        context = self._access.ssl_context() if scheme == "https" else None
+        connection = blocking.connection_to(host, self._timeout_s, context)
         try:
             connection.connect()
         except BaseException:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import signal
 import sys
@@ -11,10 +10,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import ClassVar, Final, NoReturn
 
-from mesos_py.base import syscalls
+from mesos_py.base import prctl, syscalls
 
-_PR_SET_PDEATHSIG: Final = 1
-_PR_SET_CHILD_SUBREAPER: Final = 36
 _OWN_CHILDREN: Final = Path("/proc/thread-self/children")
 
 
@@ -76,7 +73,7 @@ def _child_main(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]
     code = 1
     try:
         os.setpgid(0, 0)
-        set_parent_death_signal()
+        prctl.set_parent_death_signal()
         _set_up_fds(fds, std)
         signal.set_wakeup_fd(-1)
         for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT):
@@ -108,16 +105,6 @@ def _set_up_fds(fds: set[int], std: tuple[int, int, int]) -> None:
         if fd > 2 and fd not in fds:
             with contextlib.suppress(OSError):
                 os.close(fd)
-
-
-def set_parent_death_signal() -> None:
-    """Ask the kernel to send SIGKILL to this process when its parent exits."""
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-
-
-def become_subreaper() -> None:
-    """Make this process adopt its orphaned descendants instead of init."""
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def own_children() -> set[int]:

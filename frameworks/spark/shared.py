@@ -21,11 +21,11 @@ import psutil
 from frameworks.runtime.java_properties import format_properties, read_properties
 from frameworks.runtime.liveness import wait_for_exit
 from frameworks.runtime.private_files import write_private
-from frameworks.runtime.tether import TETHER
 from frameworks.spark.cluster import POLL_S, ClusterOptions, SparkCluster, client_environment
 from frameworks.spark.installation import OWN_LAUNCH, SITE_FILE, Installation, exports
 from frameworks.spark.standalone import LOG_FILE
 from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.prctl import TETHER
 from mesos_py.base.state_directories import state_directory
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError
 from mesos_py.formats import FORMAT_KEY, pop_format

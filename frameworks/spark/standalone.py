@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hmac
-import http.client
 import os
 import secrets
 import socket
@@ -17,10 +16,12 @@ from urllib.parse import urlencode
 
 from frameworks.runtime.java_properties import format_properties
 from frameworks.runtime.private_files import create_log, write_private
-from frameworks.runtime.tether import tethered
 from frameworks.spark.core import replies, settings
 from frameworks.spark.installation import Installation
+from mesos_py.base.address import Address
+from mesos_py.base.prctl import tethered
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.http import blocking
 from mesos_py.pools.exit_status import describe_exit
 
 LOG_FILE: Final = "spark-master.log"
@@ -114,18 +115,14 @@ class SparkMaster:
 
     def _get(self, path: str) -> str:
         headers = {"Authorization": f"Bearer {_token(self._key)}"} if self._key else {}
-        connection = http.client.HTTPConnection(self._ui_host, self._ui_port, timeout=_REQUEST_S)
+        connection = blocking.connection_to(Address(self._ui_host, self._ui_port), _REQUEST_S)
         try:
-            connection.request("GET", path, headers=headers)
-            response = connection.getresponse()
-            body = response.read()
-        except (OSError, http.client.HTTPException) as error:
-            raise Unavailable(f"GET {path}: {error}") from None
-        finally:
-            connection.close()
+            status, body, _ = blocking.request(connection, "GET", path, headers=headers)
+        except blocking.FAILURES as error:
+            raise Unavailable(f"GET {path}: {blocking.describe(error)}") from None
         # While it starts, the UI answers every path with a placeholder page.
-        if response.status != http.HTTPStatus.OK or body.startswith(b"Spark is starting up"):
-            raise Unavailable(f"GET {path}: status {response.status}")
+        if status != 200 or body.startswith(b"Spark is starting up"):
+            raise Unavailable(f"GET {path}: status {status}")
         return body.decode(errors="replace")
 
     def _error(self, what: str) -> MesosPyError:

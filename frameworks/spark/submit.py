@@ -17,7 +17,6 @@ from frameworks.common.worker_pool import MAX_WORKERS
 from frameworks.runtime.java_properties import format_properties
 from frameworks.runtime.private_files import write_private
 from frameworks.runtime.temporary import temporary_directory
-from frameworks.runtime.tether import tethered
 from frameworks.spark import shared
 from frameworks.spark.cluster import (
     OUT_OF_MEMORY,
@@ -30,6 +29,7 @@ from frameworks.spark.core import settings
 from frameworks.spark.core.scaling import Limits
 from frameworks.spark.installation import Installation
 from mesos_py.base.exit_codes import of_signal
+from mesos_py.base.prctl import tethered
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 

@@ -14,6 +14,7 @@ from master.leadership import Leadership
 from master.registry.snapshot import UPLOAD, uploads_of
 from master.uploads.copying import Copier
 from master.uploads.service import UploadService
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.telemetry import logs
@@ -50,7 +51,7 @@ async def follow(
             async with asyncio.timeout(pause_s):
                 await leader_changed.wait()
         # A new leader may still be finishing a restore, so look again soon after an election.
-        pause_s = min(RETRY_S if leader_changed.is_set() else 2 * pause_s, POLL_S)
+        pause_s = next_delay_s(0 if leader_changed.is_set() else pause_s, POLL_S, first_s=RETRY_S)
         leader_changed.clear()
         read_s, keys = time.monotonic(), None
         if (term := leadership.term) is not None:

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from mesos_py.base.address import Address
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.v1 import types_pb2
 
 # All peers learn of a new leader at once, so reconnects are spread over this interval.
@@ -129,7 +130,7 @@ class Backoff:
     def next(self) -> float:
         """Return the delay before the next attempt, in seconds."""
         ceiling_s = self._ceiling_s
-        self._ceiling_s = min(self._cap_s, ceiling_s * 2)
+        self._ceiling_s = next_delay_s(ceiling_s, self._cap_s)
         return ceiling_s * (0.5 + 0.5 * self._random())
 
     def part_of(self, width_s: float) -> float:
@@ -158,7 +159,7 @@ class Patience:
 
     def exhausted(self) -> None:
         """Double the timeout, up to the cap, after a connected peer failed to respond in time."""
-        self.now_s = min(self._cap_s, 2 * self.now_s)
+        self.now_s = next_delay_s(self.now_s, self._cap_s)
 
 
 async def rest(detector: Detector, left: Address, pause_s: float, backoff: Backoff) -> None:

@@ -8,6 +8,7 @@ from collections import deque
 from typing import Final
 
 from mesos_py.base.address import Address
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.election.parse import SESSION_TIMEOUT_S
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MasterUnreachable
@@ -81,7 +82,7 @@ class ZooKeeperSearch(Search):
             return None
         # ZooKeeper lists a dead master until its session expires.
         time.sleep(self._pause_s)
-        self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S) or _FIRST_PAUSE_S
+        self._pause_s = next_delay_s(self._pause_s, _MAX_PAUSE_S, first_s=_FIRST_PAUSE_S)
         try:
             return find_leader(self._url, SESSION_TIMEOUT_S, self._deadline_s - time.monotonic())
         except MasterUnreachable as error:

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import importlib
 import itertools
 import os
 import pickle
-import signal
 import socket
 import sys
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import FunctionType
-from typing import Any, Final
+from typing import Any
 
+from mesos_py.base import prctl
 from mesos_py.futures import pickling
 from mesos_py.futures.wire import HEADER, MODULES_DIRECTORY, Frame, Kind
-
-_PR_SET_PDEATHSIG: Final = 1
 
 
 def run_chunk(function: Any, chunk: Iterable[tuple[Any, ...]]) -> list[Any]:
@@ -124,7 +121,7 @@ def main() -> None:
     """
     channel, marker, host = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
     del sys.argv[1:]
-    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    prctl.set_parent_death_signal()
     with contextlib.suppress(OSError):
         # Make the OOM killer choose this process, so that the supervisor can report the kill.
         Path("/proc/self/oom_score_adj").write_text("1000")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import grpc.aio
 
 from mesos_py.base.address import Address, parse_address
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.election import parse_master
 from mesos_py.errors import NotFound, NotLeader, Unauthenticated, Unavailable
 from mesos_py.model.task_input import INPUT_WAIT_S
@@ -157,7 +158,7 @@ class Relay:
             if loop.time() + pause_s > until:
                 raise error
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            pause_s = next_delay_s(pause_s, MAX_PAUSE_S)
 
     def _update_leader(self, address: Address, error: Unavailable | NotLeader) -> None:
         if isinstance(error, NotLeader) and error.leader:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from mesos_py.base.backoff import nth_delay_s
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_states import TASK_FINISHED, is_preempted
 from mesos_py.scheduler.outcomes import (
@@ -20,8 +21,7 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 def backoff_s(doublings: int, first_s: float, max_s: float) -> float:
     """Return `first_s` doubled `doublings` times, but at most `max_s`."""
-    # Bound the exponent to avoid float overflow.
-    return min(first_s * 2.0 ** min(doublings, 64), max_s)
+    return nth_delay_s(doublings, first_s, max_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from agent.containers.signals import TaskSignals
 from agent.core.state.effects import Signal
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import signal_name
 from mesos_py.telemetry import logs
@@ -102,7 +103,7 @@ class ContainerControl:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(None if term_delivered else pause_s):
                     await container.kill_requested.wait()
-            pause_s = min(pause_s * 2, MAX_RETRY_S)
+            pause_s = next_delay_s(pause_s, MAX_RETRY_S)
 
     async def undo_late_pause(self, container: Container) -> None:
         """Resume a container that dockerd has paused after the agent gave up on the request."""

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, Self, TypeVar
 
 from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.telemetry import logs
 
 T = TypeVar("T")
@@ -38,7 +39,7 @@ class Attempts:
         if self._pause_s:
             self._failed()
             await asyncio.sleep(self._pause_s)
-        self._pause_s = min(self._pause_s * 2 or RETRY_S, self._max_delay_s)
+        self._pause_s = next_delay_s(self._pause_s, self._max_delay_s, first_s=RETRY_S)
 
 
 async def retry_forever(call: Callable[[], Awaitable[T]]) -> T:

@@ -21,6 +21,7 @@ from typing import Any, Final
 from agent.containers.pausing.freezer import FREEZE_TIMEOUT_S
 from agent.os_level import stopping
 from agent.os_level.stopping import Process
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import Refused, Unavailable
 
 # How many scans of /proc must find no new process. A single scan can miss a process that is in the
@@ -122,7 +123,7 @@ class SignalFreezer:
                 raise Unavailable(f"process {pid} did not stop within {self._timeout_s:g} s")
             until_s = min(until_s, time.monotonic() + self._timeout_s)
             await asyncio.sleep(poll_s)
-            poll_s = min(2 * poll_s, _MAX_POLL_S)
+            poll_s = next_delay_s(poll_s, _MAX_POLL_S)
 
     async def thaw(self) -> None:
         await asyncio.to_thread(stopping.continue_all, await self._search())

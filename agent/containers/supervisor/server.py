@@ -25,8 +25,10 @@ from typing import Final
 from agent.containers.supervisor import protocol
 from agent.containers.supervisor.children import Child, Children
 from agent.containers.supervisor.protocol import Plan, Program, Report
-from agent.os_level.processes import become_subreaper, read_file
+from agent.os_level.processes import read_file
 from agent.os_level.signalling.targets import notify
+from mesos_py.base.backoff import next_delay_s
+from mesos_py.base.prctl import become_subreaper
 
 _MIN_BACKOFF_S: Final = 1.0
 _MAX_BACKOFF_S: Final = 60.0
@@ -43,7 +45,7 @@ def backoff_s(previous_s: float, ran_s: float) -> float:
     """Return the delay before a sidecar restarts. A long run resets the delay."""
     if ran_s >= _MAX_BACKOFF_S:
         return _MIN_BACKOFF_S
-    return min(max(2 * previous_s, _MIN_BACKOFF_S), _MAX_BACKOFF_S)
+    return next_delay_s(previous_s, _MAX_BACKOFF_S, first_s=_MIN_BACKOFF_S)
 
 
 def count_oom_kills(cgroups: list[str]) -> int:

@@ -6,7 +6,7 @@ reports exits to the next agent. It also thaws paused tasks whose leases end, an
 processes of stopping tasks, parents first. See docs/internals/decisions/0002-warden.md.
 
 The warden is single-threaded and must stay small, so it may only depend on the standard library and
-`mesos_py.base.syscalls`.
+`syscalls` and `prctl` of `mesos_py.base`.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     OOM_SCORE,
     Processes,
-    become_subreaper,
     reset_oom_score,
 )
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError, StartRequest, for_joining
+from mesos_py.base.prctl import become_subreaper
 
 # Maximum reply delay while more starts are queued.
 _REPLY_INTERVAL_S: Final = 0.008

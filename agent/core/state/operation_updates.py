@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.core.state.journal import Journal
 from agent.core.state.status_streams import FIRST_RETRY_S, MAX_RETRY_S
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.errors import TooLarge, shortened
@@ -132,7 +133,7 @@ class OperationUpdates:
             return
         for _, text in self._timers.due(now.monotonic_s):
             uuid = bytes.fromhex(text)
-            self._send_status(uuid, min(MAX_RETRY_S, self._interval_s[uuid] * 2), now)
+            self._send_status(uuid, next_delay_s(self._interval_s[uuid], MAX_RETRY_S), now)
 
     def _send_status(self, uuid: bytes, retry_s: float, now: Now) -> None:
         self._interval_s[uuid] = retry_s

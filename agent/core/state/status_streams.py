@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from agent.core.state.effects import TaskKey
 from agent.core.state.journal import Journal
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.model.task_states import is_terminal
@@ -226,7 +227,7 @@ class UpdateStreams:
         for due in self._timers.due(now.monotonic_s):
             key = due[1:]
             stream = self._streams[key]
-            interval_s = max(FIRST_RETRY_S, min(MAX_RETRY_S, stream.interval_s * 2))
+            interval_s = next_delay_s(stream.interval_s, MAX_RETRY_S, first_s=FIRST_RETRY_S)
             self._send_head(key, stream, interval_s, now.monotonic_s)
 
     def _send_head(self, key: TaskKey, stream: Stream, interval_s: float, now_s: float) -> None:

@@ -14,6 +14,7 @@ from agent.core.state.effects import StopProbe, TaskKey
 from agent.core.state.records import Executor, Reason, Task
 from agent.core.tasks import check_schedule, command_tasks, executors
 from agent.core.tasks.check_schedule import DUE
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.clock import Now
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import types_pb2 as pb
@@ -134,7 +135,7 @@ def _report_grace_failure(
         return
     if now.monotonic_s < check.next_notice_s or s.updates.waiting(task.key):
         return
-    pause_s = min(_MAX_NOTICE_PAUSE_S, 2 * check.notice_pause_s or _MIN_NOTICE_PAUSE_S)
+    pause_s = next_delay_s(check.notice_pause_s, _MAX_NOTICE_PAUSE_S, first_s=_MIN_NOTICE_PAUSE_S)
     check.next_notice_s, check.notice_pause_s = now.monotonic_s + pause_s, pause_s
     s.report(task, pb.TASK_RUNNING, now, reason=_REASONS[HEALTH], wait_reason=reason)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from agent.isolation.cgroups.files import CgroupError, Group
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import Unavailable
 
 # Timeout of one kill or removal attempt, which the caller retries, and its backoff range.
@@ -135,7 +136,7 @@ class Backoff:
         if time.monotonic() >= self._until_s:
             return False
         time.sleep(self._pause_s)
-        self._pause_s = min(self._pause_s * 2, LAST_PAUSE_S)
+        self._pause_s = next_delay_s(self._pause_s, LAST_PAUSE_S)
         return True
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
 import os
 import socket
@@ -13,6 +12,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from mesos_py.errors import InvalidValue, MesosPyError, TooLarge, Unavailable
+from mesos_py.http import blocking
 
 SOCKET: Final = "queue.sock"
 MAX_JOB_BYTES: Final = 64 * 1024**2
@@ -69,7 +69,7 @@ class QueueClient:
         return self._request("GET", f"/v1/explain/{_segment(task)}")
 
     def _request(self, method: str, path: str, body: bytes | None = None) -> dict[str, Any]:
-        with contextlib.closing(http.client.HTTPConnection("localhost")) as connection:
+        with contextlib.closing(blocking.connection_to("localhost", TIMEOUT_S)) as connection:
             connection.sock = socket.socket(socket.AF_UNIX)
             connection.sock.settimeout(TIMEOUT_S)
             try:
@@ -80,12 +80,12 @@ class QueueClient:
                 why = f"({error.strerror or error}); {hint}"
                 raise Unavailable(f"no queue is reachable in {self._directory} {why}") from None
             try:
-                connection.request(method, path, body, {"Content-Type": "application/json"})
-                response = connection.getresponse()
-                answer: dict[str, Any] = json.loads(response.read())
-            except (OSError, http.client.HTTPException, ValueError) as error:
+                response = blocking.request(connection, method, path, body)
+                answer: dict[str, Any] = json.loads(response.body)
+            except (*blocking.FAILURES, ValueError) as error:
+                why = blocking.describe(error)
                 doubt = "" if method == "GET" else "; the request may have taken effect"
-                raise Unavailable(f"the queue did not answer: {error}{doubt}") from None
+                raise Unavailable(f"the queue did not answer: {why}{doubt}") from None
         if response.status == 400:
             raise JobRefused(answer["field"], answer["message"])
         if response.status >= 400:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import time
 from typing import Final
@@ -63,21 +62,16 @@ class HttpsMasters:
 
     def _exchange(self, address: Address, request: Request, timeout_s: float) -> Response:
         # Import lazily, because most commands use gRPC and this import slows their start.
-        import http.client
+        from mesos_py.http import blocking
 
         target = f"{quote(request.path, safe='/:')}?{urlencode(dict(request.query))}"
         headers = {"Content-Type": "application/json", **self._identity.headers()}
-        connection = http.client.HTTPSConnection(
-            address.host,
-            address.port,
-            timeout=max(timeout_s, _MIN_TIMEOUT_S),
-            context=self._identity.ssl_context(),
-        )
+        # The token must never travel without TLS.
+        context = self._identity.with_tls().ssl_context()
+        connection = blocking.connection_to(address, max(timeout_s, _MIN_TIMEOUT_S), context)
         try:
-            with contextlib.closing(connection):
-                connection.request(request.method, target, request.body or None, headers)
-                reply = connection.getresponse()
-                location = {"Location": reply.getheader("Location", "")}
-                return Response(status=reply.status, body=reply.read(), headers=location)
-        except (OSError, http.client.HTTPException) as error:
-            raise MasterUnreachable(f"{address}: {error}") from None
+            reply = blocking.request(connection, request.method, target, request.body, headers)
+        except blocking.FAILURES as error:
+            raise MasterUnreachable(f"{address}: {blocking.describe(error)}") from None
+        location = {"Location": reply.headers.get("Location", "")}
+        return Response(status=reply.status, body=reply.body, headers=location)

@@ -10,9 +10,9 @@ from functools import partial
 from typing import Final
 
 from frameworks.jobs.service.shell import Shell
-from frameworks.runtime.processes import set_parent_death_signal
 from mesos_py.base import gc_tuning
 from mesos_py.base.clock import SystemClock
+from mesos_py.base.prctl import set_parent_death_signal
 from mesos_py.errors import InvalidValue
 from mesos_py.http import recordio
 from mesos_py.telemetry import logs

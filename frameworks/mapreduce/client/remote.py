@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
@@ -15,8 +14,8 @@ from frameworks.mapreduce.model import codec
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker import wire
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, shortened
+from mesos_py.http import blocking
 from mesos_py.security.identity import Identity
-from mesos_py.security.tls import tls_errors
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -115,22 +114,12 @@ def _endpoint_of(url: str, identity: Identity) -> _Endpoint:
 def _request(endpoint: _Endpoint, method: str, path: str, body: bytes) -> bytes:
     """Send a request and return the response body. Raises Unavailable or the tracker's error."""
     host, identity = endpoint
-    context = identity.ssl_context()
-    connection = (
-        http.client.HTTPConnection(host, timeout=REQUEST_TIMEOUT_S)
-        if context is None
-        else http.client.HTTPSConnection(host, timeout=REQUEST_TIMEOUT_S, context=context)
-    )
-    headers = identity.headers() | ({"Content-Type": "application/json"} if body else {})
+    connection = blocking.connection_to(host, REQUEST_TIMEOUT_S, identity.ssl_context())
     try:
-        connection.request(method, path, body=body or None, headers=headers)
-        response = connection.getresponse()
-        status, data = response.status, response.read()
-    except (OSError, http.client.HTTPException) as error:
-        reason = tls_errors.explain(str(error)) or error
+        status, data, _ = blocking.request(connection, method, path, body, identity.headers())
+    except blocking.FAILURES as error:
+        reason = blocking.describe(error)
         raise Unavailable(f"cannot reach the tracker at {host}: {reason}") from error
-    finally:
-        connection.close()
     if status >= 400:
         raise _error(host, status, data)
     return data
@@ -141,7 +130,7 @@ def _error(host: str, status: int, data: bytes) -> MesosPyError:
         return wire.to_exception(msgspec.json.decode(data, type=wire.Error))
     except msgspec.MsgspecError:
         text = f"the tracker at {host} returned HTTP {status}"
-        if status == http.client.BAD_REQUEST and data.isascii():
+        if status == 400 and data.isascii():
             # A TLS port answers plain HTTP with an explanation.
             text += f": {shortened(data.decode().strip())}"
         return Unavailable(text) if status >= 500 else MesosPyError(text)

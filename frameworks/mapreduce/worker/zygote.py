@@ -19,9 +19,9 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from frameworks.runtime import processes
 from frameworks.runtime.forkloop import ForkLoop, sweep
 from frameworks.runtime.sandbox_access import SandboxAccess
+from mesos_py.base import prctl
 
 # How long to wait for killed processes, which may be stuck in uninterruptible I/O.
 _SWEEP_S: Final = 10.0
@@ -191,8 +191,8 @@ def _attempt(request: Start, access: SandboxAccess, fd: int, close: tuple[int, .
     for other in close:
         os.close(other)
     os.setsid()
-    processes.set_parent_death_signal()
-    processes.become_subreaper()
+    prctl.set_parent_death_signal()
+    prctl.become_subreaper()
     dirs = WorkDir(Path(request.root), request.files_url, access).attempt(request.attempt)
     log = os.open(dirs.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
     os.dup2(log, 1)
@@ -221,7 +221,7 @@ def _preload() -> None:
 
 def main() -> None:
     """Run the zygote on the socket whose descriptor is the first argument."""
-    processes.become_subreaper()
+    prctl.become_subreaper()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # Imports create little garbage, and collecting during them slows the start.
     gc.disable()

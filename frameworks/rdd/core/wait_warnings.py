@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from mesos_py.base.backoff import next_delay_s
+
 # Do not warn about normal executor start-up time.
 INITIAL_DELAY_S: Final = 5.0
 # The repeat interval, which doubles after each warning.
@@ -46,5 +48,5 @@ class WaitWarnings:
         if wake_s is None or now_s < wake_s:
             return ""
         self._quiet_until_s = now_s + self._pause_s
-        self._pause_s = min(2 * self._pause_s, MAX_REPEAT_S)
+        self._pause_s = next_delay_s(self._pause_s, MAX_REPEAT_S)
         return self.text

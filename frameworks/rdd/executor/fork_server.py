@@ -19,6 +19,7 @@ from typing import Final
 from frameworks.rdd.executor import packets
 from frameworks.runtime import processes
 from frameworks.runtime.forkloop import ForkLoop
+from mesos_py.base import prctl
 
 # (worker socket, descriptor of the shared counters) -> exit code
 Run = Callable[[socket.socket, int], int]
@@ -94,7 +95,7 @@ class ForkServer:
 
 
 def _serve(link: socket.socket, run: Run, load: Callable[[], None]) -> int:
-    processes.become_subreaper()
+    prctl.become_subreaper()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     load()

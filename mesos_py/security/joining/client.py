@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
 import ssl
 from collections.abc import Sequence
@@ -13,6 +12,7 @@ from cryptography import x509
 
 from mesos_py.base.address import Address
 from mesos_py.errors import MasterUnreachable, Refused, Unavailable, shortened
+from mesos_py.http import blocking
 from mesos_py.security.directory.ca import now
 from mesos_py.security.joining import members, requests
 from mesos_py.security.tls import certificates
@@ -62,25 +62,24 @@ def request_certificate(masters: Sequence[Address], ca_pem: bytes, body: bytes) 
             failures.append(
                 f"{master}: its certificate is rejected: {error.verify_message}; {hint}"
             )
-        except (OSError, ValueError, KeyError, http.client.HTTPException, Unavailable) as error:
-            failures.append(f"{master}: {error}")
+        except (*blocking.FAILURES, ValueError, KeyError, Unavailable) as error:
+            failures.append(f"{master}: {blocking.describe(error)}")
         else:
             return reply
     raise MasterUnreachable(f"no master issued a certificate ({'; '.join(failures)})")
 
 
 def _ask(master: Address, context: ssl.SSLContext, body: bytes) -> Reply:
-    connection = http.client.HTTPSConnection(
-        master.host, master.port, timeout=_TIMEOUT_S, context=context
-    )
-    with contextlib.closing(connection):
+    with contextlib.closing(blocking.connection_to(master, _TIMEOUT_S, context)) as connection:
         connection.connect()
+        assert isinstance(connection.sock, ssl.SSLSocket)
         served = x509.load_der_x509_certificate(connection.sock.getpeercert(True) or b"")
         if certificates.common_name(served) != members.MASTER:
             raise Unavailable("the server does not have a master's certificate")
-        connection.request("POST", requests.PATH, body, {"Content-Type": "application/json"})
-        with connection.getresponse() as response:
-            status, text = response.status, response.read(_MAX_REPLY_BYTES).decode().strip()
+        reply = blocking.request(
+            connection, "POST", requests.PATH, body, max_bytes=_MAX_REPLY_BYTES
+        )
+    status, text = reply.status, reply.body.decode().strip()
     if status in (400, 401, 403, 409):
         raise Refused(f"the master {master.host} refused the request: {shortened(text)}")
     if status != 200:

@@ -14,6 +14,7 @@ from typing import Final
 from cryptography import x509
 
 from mesos_py.base.atomic_files import write_durably
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.directory.ca import now, read_certificate
 from mesos_py.security.guard import Guard
@@ -78,6 +79,6 @@ class Renewal:
                 error = await asyncio.to_thread(self.renew)
                 guard.reload()
             guard.renewal_error = error
-            delay_s = min(2 * delay_s, _MAX_RETRY_S) if error else _POLL_S
+            delay_s = next_delay_s(delay_s, _MAX_RETRY_S) if error else _POLL_S
             tenth_s = max(1.0, certificates.lifetime_of(current).total_seconds() / 10)
             await asyncio.sleep(min(delay_s, tenth_s))

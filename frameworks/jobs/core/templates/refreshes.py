@@ -11,6 +11,7 @@ from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Attempt, Job, Rendering
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
 from frameworks.jobs.core.templates import inputs
+from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.model import templates
 from mesos_py.v1.scheduler_pb2 import Call, Event
@@ -59,7 +60,7 @@ def _refresh(s: State, job: Job, running: list[Attempt], endpoints: str) -> None
         assert link is not None  # The attempts are confirmed.
         link.session.message(message)
         for state in states.values():
-            state.pause_s = min(max(FIRST_RETRY_S, 2 * state.pause_s), MAX_RETRY_S)
+            state.pause_s = next_delay_s(state.pause_s, MAX_RETRY_S, first_s=FIRST_RETRY_S)
             state.due_s = s.now_s + state.pause_s
             s.wake(job, state.due_s)
 

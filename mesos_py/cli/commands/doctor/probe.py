@@ -19,9 +19,9 @@ from mesos_py.base.address import Address, MasterAddress, parse_address
 from mesos_py.cli.commands.doctor.facts import Candidate, Offset, Probe, Unknown
 from mesos_py.election.zookeeper.members import Member, State
 from mesos_py.errors import InvalidValue
+from mesos_py.http import blocking
 from mesos_py.security.expiry import Expiry, is_expiry_error, server_expiry
 from mesos_py.security.identity import Identity
-from mesos_py.security.tls import tls_errors
 from mesos_py.security.tls.contexts import new_context
 
 NO_ANSWER: Final = Unknown("it does not answer")
@@ -31,7 +31,7 @@ DENIED: Final = Unknown(
 _EXPIRED: Final = Unknown("its certificate has expired")
 _LABELLED: Final = ("mesos_py_master_zookeeper_", "mesos_py_master_election_candidate")
 _MAX_BYTES: Final = 64 << 20
-_FAILURES: Final = (OSError, ValueError, InvalidValue, http.client.HTTPException)
+_FAILURES: Final = (*blocking.FAILURES, ValueError, InvalidValue)
 
 
 class Prober:
@@ -47,7 +47,8 @@ class Prober:
     def probe(self, kind: str, address: Address) -> Probe:
         """Query a daemon's HTTP port. `kind` is "master" or "agent"."""
         try:
-            with contextlib.closing(self._connection(address)) as connection:
+            connection = blocking.connection_to(address, self._timeout_s, self._context)
+            with contextlib.closing(connection):
                 connection.connect()
                 expires_s, authority = None, ""
                 if self._tls is not None and isinstance(connection.sock, ssl.SSLSocket):
@@ -57,7 +58,7 @@ class Prober:
         except _FAILURES as error:
             if is_expiry_error(error):
                 return self._expired(address)
-            return Probe.missing(NO_ANSWER, f"HTTP port {address.port}: {_describe(error)}")
+            return Probe.missing(NO_ANSWER, f"HTTP port {address.port}: {blocking.describe(error)}")
 
     def diagnose(self, address: Address) -> Probe:
         """Check whether a gRPC port fails because of an expired certificate.
@@ -93,13 +94,7 @@ class Prober:
         ):
             return server_expiry(self._tls, connection)
 
-    def _connection(self, address: Address) -> http.client.HTTPConnection:
-        host, port, timeout_s = address.host, address.port, self._timeout_s
-        if self._context is None:
-            return http.client.HTTPConnection(host, port, timeout=timeout_s)
-        return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=self._context)
-
-    def _metrics(self, connection: http.client.HTTPConnection, kind: str) -> list[Sample] | Unknown:
+    def _metrics(self, connection: blocking.Connection, kind: str) -> list[Sample] | Unknown:
         if not self.may_read_metrics:
             return DENIED
         prefix = f"mesos_py_{kind}_"
@@ -121,7 +116,7 @@ class Prober:
                 for sample in family.samples
             ]
         except _FAILURES as error:
-            return Unknown(f"/metrics: {_describe(error)}", "See the daemon's log.")
+            return Unknown(f"/metrics: {blocking.describe(error)}", "See the daemon's log.")
 
 
 def _with_metrics(probe: Probe, samples: Sequence[Sample] | Unknown) -> Probe:
@@ -153,7 +148,7 @@ def _candidate(sample: Sample) -> Candidate:
     return Candidate(address, bool(sample.value), sample.labels["own"] == "true")
 
 
-def _clock(connection: http.client.HTTPConnection) -> Offset | Unknown:
+def _clock(connection: blocking.Connection) -> Offset | Unknown:
     """Measure a daemon's clock offset from the HTTP Date header.
 
     Every release sends the header, and reading it needs no permission.
@@ -171,7 +166,3 @@ def _clock(connection: http.client.HTTPConnection) -> Offset | Unknown:
     # The Date header is rounded down to a whole second, so assume the middle of that second.
     remote_s = email.utils.mktime_tz(date) + 0.5
     return Offset(remote_s - (sent_s + received_s) / 2, 0.5 + abs(received_s - sent_s) / 2)
-
-
-def _describe(error: Exception) -> str:
-    return tls_errors.explain(str(error)) or getattr(error, "strerror", None) or str(error)

@@ -8,7 +8,6 @@ to its direct children.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import math
 import os
 import select
@@ -21,13 +20,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-_PR_SET_PDEATHSIG: Final = 1
-_PR_SET_CHILD_SUBREAPER: Final = 36
+from mesos_py.base import prctl
+
 _SI_KERNEL: Final = 0x80
 _SWEEP_S: Final = 5.0
 _TERMINATION_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-
-_libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass
@@ -87,7 +84,7 @@ class Keeper:
             signal.signal(number, lambda *_: None)
         signal.set_wakeup_fd(wakeup_write, warn_on_full_buffer=False)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, (*_TERMINATION_SIGNALS, signal.SIGCHLD))
-        _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        prctl.become_subreaper()
 
     def start(
         self,
@@ -101,7 +98,7 @@ class Keeper:
         keeper = os.getpid()
 
         def before_exec() -> None:
-            _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+            prctl.set_parent_death_signal(signal.SIGTERM)
             if os.getppid() != keeper:  # The supervisor died before prctl().
                 os.kill(os.getpid(), signal.SIGTERM)
 

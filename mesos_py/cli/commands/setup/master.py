@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import http.client
 import socket
 import ssl
 import time
@@ -15,6 +14,7 @@ from typing import Final
 import click
 import psutil
 
+from mesos_py.base.address import Address
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host, require_visible
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
@@ -22,6 +22,7 @@ from mesos_py.cli.commands.setup.service import unit_path
 from mesos_py.cli.commands.setup.zookeeper import ZooKeeper, client_url, probe
 from mesos_py.election.zookeeper.members import State
 from mesos_py.errors import Conflict, InvalidValue, Refused
+from mesos_py.http import blocking
 from mesos_py.security.directory.configs import is_loopback
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, Identity
 from mesos_py.security.joining.token import JoinToken, parse_token
@@ -202,9 +203,7 @@ def _verify(master: Daemon, zookeeper: ZooKeeper, token: JoinToken, wait_s: floa
 
 def _redirect_status(name: str, context: ssl.SSLContext | None) -> int | None:
     """Ask a master for the leader. Return the HTTP status, or None without an answer."""
-    connection = http.client.HTTPSConnection(name, HTTP_PORT, timeout=5, context=context)
-    with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
-        connection.request("GET", "/redirect")
-        with connection.getresponse() as response:
-            return response.status
+    connection = blocking.connection_to(Address(name, HTTP_PORT), 5, context)
+    with contextlib.suppress(*blocking.FAILURES):
+        return blocking.request(connection, "GET", "/redirect").status
     return None

@@ -14,7 +14,8 @@ SLEEP = ["/bin/sleep", "600"]
 # A warden whose only container starts one process by spawn and one by fork, and is then killed.
 WARDEN = """
 import os, resource, signal, sys
-from agent.os_level.processes import Processes, become_subreaper, children
+from agent.os_level.processes import Processes, children
+from mesos_py.base.prctl import become_subreaper
 from agent.os_level.spawn import Spawner, StartRequest
 
 become_subreaper()
