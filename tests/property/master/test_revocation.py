@@ -314,6 +314,16 @@ def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, v
     Campaign(seed, victims).go(200)
 
 
+@pytest.mark.xfail(
+    reason="task t18 is killed although the claimant would fit without that kill",
+    raises=pytest.RaisesExc(AssertionError, match="not needed: t18"),
+    strict=True,
+)
+@pytest.mark.parametrize("victims", ["cost", "least-work", "youngest"])
+def test_seed_5058123_kills_no_task_needlessly(victims):
+    Campaign(5058123, victims).go(200)
+
+
 @pytest.mark.long
 def test_only_the_tasks_that_had_victims_may_use_the_headroom_of_a_guarantee():
     Campaign(13).go(2000)

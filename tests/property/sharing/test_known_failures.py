@@ -1,0 +1,65 @@
+"""Seeds on which the allocator is known to break a sharing rule.
+
+A test here fails if its seed passes, or if the seed breaks another rule. After a fix, move the seed
+to test_regressions.py. `python -m tests.kit.sharing SEED --shrink` shows a minimal scenario.
+"""
+
+import pytest
+
+from tests.kit.sharing.generator import generate
+from tests.kit.sharing.runner import run
+
+# The check, the symptom and the seeds.
+KNOWN_FAILURES = [
+    (
+        "pause-is-used",
+        "a task is paused for short work that then starts no task",
+        (504120, 504553, 505797, 505886),
+    ),
+    ("pause-has-cause", "a task is paused for work that has no right to it", (505477, 505593)),
+    (
+        "short-work-starts",
+        "under a plan, short work waits for a preemption although it could pause a task",
+        (502717, 695990),
+    ),
+    (
+        "short-work-starts",
+        "short work waits behind another role's guarantee although it could pause a task",
+        (504980,),
+    ),
+    (
+        "short-work-starts",
+        "short work waits behind another framework's booking although it could pause a task",
+        (731037,),
+    ),
+    (
+        "share-starts",
+        "under a plan, work within its share still waits after 12 hours although it has a victim",
+        (502585, 502775, 504215),
+    ),
+    ("victim-is-needed", "a gang is killed although the claimant fits beside it", (503909,)),
+    ("kill-has-claimant", "a task is killed although no work waits for it", (502976, 504566)),
+    ("kill-has-cause", "a task is killed for a user whose share is zero", (505435,)),
+    ("own-work-is-ordered", "a task overtakes its owner's higher-ranked work", (422106,)),
+]
+
+
+class KnownViolation(Exception):
+    """A seed broke the rule that it is listed with."""
+
+
+@pytest.mark.parametrize(
+    ("seed", "rule"),
+    [
+        pytest.param(
+            seed, rule, marks=pytest.mark.xfail(reason=symptom, raises=KnownViolation, strict=True)
+        )
+        for rule, symptom, seeds in KNOWN_FAILURES
+        for seed in seeds
+    ],
+)
+def test_seed_breaks_no_rule(seed, rule):
+    result = run(generate(seed))
+    if result.violation and result.violation.rule == rule:
+        raise KnownViolation(result.report())
+    assert not result.violation, result.report()
