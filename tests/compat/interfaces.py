@@ -16,7 +16,18 @@ from mesos_py.cli.exits import Exit  # type: ignore[import-not-found]
 from mesos_py.cli.main import group
 from tests.compat.python_api import SOURCE, sources
 
-_FRAMEWORKS = ("dask", "flow", "jobs", "mapreduce", "mpi", "rdd", "spark", "torque", "webfarm")
+_FRAMEWORKS = (
+    "dask",
+    "flow",
+    "jobs",
+    "mapreduce",
+    "mpi",
+    "rdd",
+    "slurm",
+    "spark",
+    "torque",
+    "webfarm",
+)
 _COMPONENTS = (
     "mesos_py",
     "master",
@@ -25,7 +36,7 @@ _COMPONENTS = (
 )
 # For each kind of string: the released modules that define it, and what it looks like.
 _LITERALS = {
-    "environment": (r"", r"(MESOS|LIBPROCESS|SPARK|PYSPARK|HADOOP)_[A-Z_]+"),
+    "environment": (r"", r"(MESOS|LIBPROCESS|SPARK|PYSPARK|HADOOP|SLURMD?|SBATCH)_[A-Z_]+"),
     "labels": (r"", r"mesos_py\.[a-z_.]+"),
     "metrics": (r"", r"(master|slave|agent|system|allocator|registrar)/[a-z_/0-9]+|mesos_py_\w+"),
     "properties": (r"^frameworks", r"(spark|mapreduce|mapred|mesos|stream)\.[\w.-]+\w"),
@@ -40,6 +51,8 @@ _JSON_MODULES = re.compile(
     r"|\.cli\.commands\.(\w+\.)?(explain|roles|maintenance|top|version)$"
     # New in 0.3.0.
     r"|\.jobs\.core\.api\.(views|endpoints)$|\.marathon\.(info|api\.(apps|deployments|events|tasks))$"
+    # New in 0.4.0.
+    r"|\.jobs\.core\.api\.(submissions\.views|volumes)$"
 )
 # Strings that match the patterns above, but that no user sees.
 _INTERNAL_LITERALS = {"frames", "whole", "mesos_py_launch", "spark.mesos_py.added"}

@@ -14,8 +14,9 @@ RELEASES = {
     "0.1.0": "7c86d7add90bf12dff126b4f939e45063cb91037",
     "0.2.0": "f4edddfbb3e42ba6f5ad692ab3023cceeca81fe6",
     "0.3.0": "0637d1803fcb99791fed6180157c670c1b84796c",
+    "0.4.0": "9e9c728b2002397a7020d81a859174e2034b3135",
 }
-FIRST, *_, LATEST = RELEASES
+FIRST, *_, PREVIOUS, LATEST = RELEASES
 ROOT = Path(__file__).parents[2]
 _CONTENTS = ("mesos_py", "master", "agent", "frameworks", "examples", "tests/kit", "pyproject.toml")
 # 0.1.0 requires protobuf 7, which OR-Tools in the development environment does not allow.

@@ -91,6 +91,9 @@ _JOB_PATHS = (
     "/v2/leader",
     "/v2/tasks",
 )
+# Since 0.4.0.
+_SUBMISSION_COMMANDS = ("calendar list", "job submissions", "job submissions 1")
+_SUBMISSION_PATHS = ("/jobs/v1/submissions", "/jobs/v1/volumes", "/v2/groups", "/v2/queue")
 _RDD_DRIVER = """
 import http.client, urllib.parse
 from frameworks.rdd import SparkConf, SparkContext
@@ -111,16 +114,18 @@ _UNSTABLE = re.compile(
 )
 
 
-def collect(directory: Path, python: str, *, jobs: bool = True) -> dict[str, set[str]]:
-    """Run the scenario under `python` and return the names in each response."""
+def collect(directory: Path, python: str, version: str = release.LATEST) -> dict[str, set[str]]:
+    """Run the scenario of `version` under `python` and return the names in each response."""
     cluster = Cluster(directory, http_port_file=str(directory / "http.port"))
     live.use_python(cluster.master, python)
     with cluster:
         live.use_python(cluster.agent("a", samples.AGENT_RESOURCES), python).start()
         found = _mapreduce(cluster, python) | _daemons(cluster, python)
         found["rdd /api"] = _keys(live.run_python(cluster, python, "-c", _RDD_DRIVER))
-        if jobs:
+        if version in release.versions_since("0.3.0"):
             found |= _jobs(cluster, python)
+        if version in release.versions_since("0.4.0"):
+            found |= _submissions(cluster, python)
     return found
 
 
@@ -128,9 +133,8 @@ def record(version: str) -> None:
     """Write the snapshot of the names that the release reports in each of three runs."""
     with tempfile.TemporaryDirectory() as installation:
         python = release.install(Path(installation), version).python
-        jobs = version not in ("0.1.0", "0.2.0")
         runs = [
-            collect(Path(tempfile.mkdtemp(dir=installation)), python, jobs=jobs) for _ in range(3)
+            collect(Path(tempfile.mkdtemp(dir=installation)), python, version) for _ in range(3)
         ]
     common = {name: set.intersection(*(run[name] for run in runs)) for name in runs[0]}
     snapshot.write(
@@ -191,6 +195,24 @@ def _jobs(cluster: Cluster, python: str) -> dict[str, set[str]]:
     metrics = _metrics(live.get(port, "/metrics"))
     found["master /metrics of jobs"] = {name for name in metrics if "job" in name}
     return found
+
+
+def _submissions(cluster: Cluster, python: str) -> dict[str, set[str]]:
+    backup = cluster.directory / "cluster.backup"
+    for command in (
+        "run --detach --cpus 0.1 --time-limit 1h true",
+        "job wait 1",
+        "calendar create course --role db --resources cpus:1 --start +9h --duration 1h",
+        f"registry backup {backup}",
+    ):
+        live.cli(cluster, command, python)
+    commands = {each: each for each in _SUBMISSION_COMMANDS}
+    commands["registry inspect"] = f"registry inspect {backup}"
+    port = int((cluster.directory / "http.port").read_text())
+    return {f"master {path}": _keys(live.get(port, path)) for path in _SUBMISSION_PATHS} | {
+        f"mesos-py {name}": _keys(live.cli(cluster, f"{command} --json", python))
+        for name, command in commands.items()
+    }
 
 
 def _mapreduce(cluster: Cluster, python: str) -> dict[str, set[str]]:

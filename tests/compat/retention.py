@@ -7,7 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
+from master.registry.sqlite import SqliteStorage
 from tests.compat.release import versions_since
+from tests.kit.master.fake_tree import World
+from tests.kit.master.on_fake_tree import OnFake
 
 
 def since(version: str) -> pytest.MarkDecorator:
@@ -33,3 +36,20 @@ def assert_retains(value: object, original: object) -> None:
             assert_retains(*pair)
     else:
         assert current == original
+
+
+async def read_registry(directory: Path, backend: str = "sqlite") -> dict[str, bytes]:
+    """Open a stored registry, and assert that it has exactly the records that were written."""
+    nodes = {
+        path: (bytes.fromhex(data), 0)
+        for path, data in load(directory / "zookeeper-nodes.json").items()
+    }
+    storage = SqliteStorage(directory) if backend == "sqlite" else OnFake(World([nodes]))
+    try:
+        records = (await storage.claim()).records
+    finally:
+        await storage.close()
+    assert {k: data.hex() for k, data in records.items()} == load(
+        directory / "registry-records.json"
+    )
+    return dict(records)

@@ -40,9 +40,11 @@ def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
     for path, reply in stored.get("marathon", {}).items():
         core = world.shell.load()
         found = Adapter(core.state).handle(Call(core, UNRESTRICTED, "GET", f"/v2{path}", {}))
-        # Earlier releases reported Marathon's default factor, although they doubled the delay.
-        corrected = json.dumps(reply).replace('"backoffFactor": 1.15', '"backoffFactor": 2.0')
-        assert_retains(json.loads(found.body), json.loads(corrected))
+        text = json.dumps(reply)
+        if not any('"backoff":' in record for record in stored["records"].values()):
+            # Before jobs had this field, they doubled the delay but reported Marathon's factor.
+            text = text.replace('"backoffFactor": 1.15', '"backoffFactor": 2.0')
+        assert_retains(json.loads(found.body), json.loads(text))
 
 
 def test_stored_services_get_service_ports_and_at_least_format_3(world, stored):

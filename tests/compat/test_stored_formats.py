@@ -15,7 +15,6 @@ import subprocess
 import sys
 import tarfile
 from dataclasses import asdict
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -61,36 +60,22 @@ from mesos_py.cli.main import run as run_cli
 from mesos_py.election.zookeeper import layout
 from mesos_py.formats import UnsupportedFormat, pop_format
 from tests.compat import samples
-from tests.compat.retention import assert_retains, load, since
+from tests.compat.release import versions_since
+from tests.compat.retention import assert_retains, load, read_registry, since
 from tests.compat.samples import JOB_ID
 from tests.kit.mapreduce.shuffle import read_segment
-from tests.kit.master.fake_tree import World
-from tests.kit.master.on_fake_tree import OnFake
 
 # ---- Master
 
 
-async def read_registry(directory: Path, backend: str) -> dict[str, bytes]:
-    """Open a stored registry, and assert that it has exactly the records that were written."""
-    nodes = {
-        path: (bytes.fromhex(data), 0)
-        for path, data in load(directory / "zookeeper-nodes.json").items()
-    }
-    storage = SqliteStorage(directory) if backend == "sqlite" else OnFake(World([nodes]))
-    try:
-        records = (await storage.claim()).records
-    finally:
-        await storage.close()
-    assert {k: data.hex() for k, data in records.items()} == load(
-        directory / "registry-records.json"
-    )
-    return dict(records)
-
-
 @pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
-async def test_registry_records_from_an_earlier_release_are_read_unchanged(stored, backend):
+async def test_registry_records_from_an_earlier_release_are_read_unchanged(
+    fixtures, stored, backend
+):
     records = await read_registry(stored / "cluster", backend)
-    assert {key.split("/")[0] for key in records} == {"agent", "weight", "role", "maintenance"}
+    added = {"cluster"} if fixtures.name in versions_since("0.4.0") else set()
+    expected = {"agent", "weight", "role", "maintenance", *added}
+    assert {key.split("/")[0] for key in records} == expected
 
 
 @since("0.3.0")

@@ -35,7 +35,11 @@ def test_image_records_from_an_earlier_release_are_read_in_full(fixtures, work_d
         record.digest: {
             "config": asdict(record.config),
             "size_bytes": record.size_bytes,
-            "proofs": [{"name": str(p.reference), "login": p.login} for p in record.proofs],
+            "proofs": [
+                {"name": str(p.reference), "login": p.login, "source": p.source}
+                for p in record.proofs
+            ],
+            "tenants": record.tenants,
         }
         for record, _ in directory.load()
     }

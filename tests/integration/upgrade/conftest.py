@@ -14,7 +14,7 @@ def installer(tmp_path_factory: pytest.TempPathFactory):
 
 @pytest.fixture(params=releases_since(FIRST))
 def version(request: pytest.FixtureRequest) -> str:
-    """Return each release's version. `make test` covers only the latest."""
+    """Return each release's version. CI covers only the last two."""
     return str(request.param)
 
 

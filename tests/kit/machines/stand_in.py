@@ -17,7 +17,9 @@ from tests.kit.local import LIMIT_S, MESOS_PY, environment
 class StandInHost(Host):
     def __init__(self, root):
         super().__init__(root)
-        root.mkdir()
+        root.mkdir(exist_ok=True)
+        # The installed program. An upgrade replaces it.
+        self.mesos_py = MESOS_PY
         self.processes, self._enabled = {}, set()
 
     def setup(self, *args, **options):
@@ -47,7 +49,7 @@ class StandInHost(Host):
             re.search(r"ExecStart=\S+ (\w+)", text)[1],
             re.search("CONFIG=/(.*)", text)[1],
         )
-        argv = [*MESOS_PY, kind, "--config", str(self.root / config)]
+        argv = [*self.mesos_py, kind, "--config", str(self.root / config)]
         self.processes[unit] = start_daemon(
             argv, self.root / f"{unit}.log", self.root, environment()
         )
@@ -93,7 +95,7 @@ class StandInHost(Host):
             case ("journalctl", "--unit", unit, *_):
                 output = self.log(unit)
             case (_, "agent", *_):
-                return run_command([*MESOS_PY, *command[1:]], self.root, environment())
+                return run_command([*self.mesos_py, *command[1:]], self.root, environment())
             case _:
                 assert command == ("systemctl", "daemon-reload")
         return subprocess.CompletedProcess(command, 0, output, "")
