@@ -16,7 +16,7 @@ TARGETS = ("test", "test-system", "release-check")
 CLAIMS = tomllib.loads((ROOT / "tests/claims.toml").read_text())
 
 _FROZEN = re.compile(
-    r"\btests/(unit/frameworks|property|integration|system)/(mapreduce|rdd|webfarm)(/|$)"
+    r"\btests/(unit/frameworks|property|integration|system)/(flow|mapreduce|rdd|torque|webfarm)(/|$)"
 )
 _IN_PROCESS = ("tests/unit/", "tests/property/", "tests/compat/")
 
@@ -30,7 +30,7 @@ _SMOKE = frozenset(guards("test"))
 
 
 def is_frozen(path):
-    """Return whether a path or pytest ID belongs to MapReduce, RDD or the web farm."""
+    """Return whether a path or pytest ID belongs to a frozen engine."""
     return _FROZEN.search(path) is not None
 
 
@@ -53,7 +53,7 @@ def left_to_test_system():
         f"real-process tests of {', '.join(CLAIMS['test-system'])}",
         "the other real-process tests of the master, the agent, the commands and the HTTP APIs",
         "the unit tests that need root or a system package",
-        "the frozen engines: MapReduce, RDD and the web farm (alone: make test-frozen)",
+        "the frozen engines: MapReduce, RDD, the web farm, flow and Torque (alone: make test-frozen)",
         "the build of the manual, and the lowest supported versions of the dependencies",
     )
     return [

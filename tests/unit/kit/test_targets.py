@@ -36,7 +36,7 @@ def test_every_claim_at_the_top_of_the_readme_has_a_smoke_test():
     assert {claim for claim, tests in CLAIMS["test"].items() if tests} - headings == claims
 
 
-@pytest.mark.parametrize("engine", ["mapreduce", "rdd", "webfarm"])
+@pytest.mark.parametrize("engine", ["flow", "mapreduce", "rdd", "torque", "webfarm"])
 def test_frozen_directories_include_each_kind_of_test_of_an_engine(engine):
-    kinds = ("unit/frameworks", "property", "integration")
+    kinds = ("unit/frameworks", "property", "system" if engine == "torque" else "integration")
     assert {f"tests/{kind}/{engine}" for kind in kinds} <= set(frozen_directories())
