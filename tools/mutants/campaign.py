@@ -141,7 +141,8 @@ def main(plan_file: Path) -> int:
         os.dup2(file.fileno(), 1)
         campaign = Campaign(plan, output)
         options = ["-q", "--tb=native", "-m", "not extended", "-p", "no:cacheprovider"]
-        options.append(f"--basetemp={plan_file.with_name('tmp')}")
+        # Not TMPDIR itself: pytest closes this directory to the other users that tasks run as.
+        options.append(f"--basetemp={plan_file.with_name('base')}")
         pytest.main([*options, *plan.tests], plugins=[campaign])
         if campaign.status is None:
             sys.stdout.flush()

@@ -19,6 +19,7 @@ AUTHORIZER: Final = "mesos_py/security/authorization/authorizer.py"
 # it.
 _NOT_ENFORCING: Final = re.compile(
     r"mesos_py/(cli/|security/(authority|authorization/(acl_file|actions|authorizer|grants|rights))\.py)"
+    r"|master/api/metrics/protections\.py"
 )
 # Only modules that contain one of these words are parsed.
 _RELEVANT: Final = re.compile(

@@ -117,13 +117,16 @@ class ScriptedWorld(World):
         self.settle()
 
     def pause(
-        self, framework: FakeFramework, agent: FakeAgent, task_id: str, seconds: float | None
+        self,
+        framework: FakeFramework,
+        agent: FakeAgent,
+        task_id: str,
+        seconds: float | None,
+        reason: str = "for a test",
     ) -> None:
         """Pause a task for `seconds` from the next cycle, or resume it if that is None."""
         start_s = self.clock.monotonic_s + self.cluster.options.allocation_window_s
         until_s = None if seconds is None else start_s + seconds
-        self.script.pause_plans.append(
-            Pause(framework.id, agent.id, task_id, until_s, "for a test")
-        )
+        self.script.pause_plans.append(Pause(framework.id, agent.id, task_id, until_s, reason))
         self.core.cluster.request_allocation(self.clock.now())
         self.settle()

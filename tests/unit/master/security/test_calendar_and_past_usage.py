@@ -1,9 +1,9 @@
 """Who may see and change advance reservations, and who sees the past usage of which user."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
-from master.api.operator import past_usage
-from master.api.operator.visibility import Visibility
 from master.core.state.past_usage import UsageMeans
 from mesos_py.errors import Conflict, Forbidden, NotFound
 from mesos_py.policy import RolePolicy
@@ -95,7 +95,7 @@ async def test_deleting_needs_update_quotas_and_does_not_reveal_hidden_names(mas
     assert not master.world.cluster.calendar
 
 
-async def test_past_usage_names_only_visible_users(master):
+async def test_past_usage_names_only_visible_users(master, monkeypatch):
     c = master.world.cluster
     c.past_usage = UsageMeans(60.0)
     c.past_usage.published = {("ml/a", "ann"): {"cpus": 3000}, ("ml/a", "bob"): {"cpus": 1000}}
@@ -105,5 +105,7 @@ async def test_past_usage_names_only_visible_users(master):
     assert [past[name].resources[0].scalar.value for name in ("ml", "ml/a")] == [4, 4]
     assert [each.name for each in past["ml/a"].users] == ["ann"]
     report = history_pb2.Usage(rows=[{"name": "ml/a"}])
-    past_usage.add_to_report(c, report, "role", Visibility(caller))
+    monkeypatch.setattr(master.service.queries._history, "usage", AsyncMock(return_value=report))
+    call = Call(type=Call.GET_USAGE_REPORT, get_usage_report={"by": "role"})
+    report = (await master.service.answer(call, caller)).get_usage_report
     assert report.rows[0].past_usage[0].scalar.value == 3

@@ -6,7 +6,7 @@ import pytest
 
 from master.api.operator.visibility import Visibility
 from master.console.cache import Cache
-from master.console.pages import activity
+from master.console.pages import activity, agents
 from master.console.paging import Query
 from master.core.roles.access import role_refusal
 from master.core.state.cluster import Options
@@ -14,6 +14,7 @@ from master.core.state.disclosure import Disclosure
 from master.core.state.transactions import TransactionLimits
 from master.core.transactions import watch
 from master.core.validation import permissions
+from master.jobs import credentials
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.resources import conversions
 from mesos_py.security.authorization.actions import Action
@@ -21,6 +22,7 @@ from mesos_py.security.caller import JOB_LOGIN, Caller, Login, Policy
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.cell_pb2 import CommitResult
+from mesos_py.v1.jobs_pb2 import Request
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.denials import caller_without, denying
 from tests.kit.master import reserving
@@ -268,3 +270,18 @@ async def test_reclaim_names_only_visible_tasks(world, withdrawn, tasks, is_forg
     operator, view = SimpleNamespace(cluster=world.cluster), Visibility(caller_without(*withdrawn))
     page = await activity.reclaims(Query("reclaims", {}, operator, view, Cache()))
     assert [row["tasks"] for row in page["rows"]] == [tasks]
+
+
+def test_job_token_is_refused_on_the_marathon_api():
+    caller = Caller(Policy(), Login("ann", scope=1))
+    credentials.check_path(caller, Request(path="/jobs/v1/submissions"))
+    with pytest.raises(Forbidden):
+        credentials.check_path(caller, Request(path="/v2/apps"))
+
+
+async def test_console_says_why_an_agent_cannot_be_drained_only_to_those_who_may_drain(scene):
+    scene.cluster.agents[scene.agent.id].capabilities = frozenset()
+    for withdrawn in ((), (Action.DRAIN_AGENTS,)):
+        view = Visibility(caller_without(*withdrawn))
+        query = Query("agent", {"id": scene.agent.id}, scene.operator, view, Cache())
+        assert bool((await agents.agent(query))["why_undrainable"]) == (not withdrawn)

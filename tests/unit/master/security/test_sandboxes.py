@@ -1,6 +1,7 @@
 """What the master relays to a task's agent, and for how long."""
 
 import asyncio
+import contextlib
 import json
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -142,3 +143,12 @@ async def test_upload_needs_run_tasks_and_only_agents_may_fetch_it(monkeypatch):
     agent.policy.authorizer = denying(Action.REGISTER_AGENTS)
     with pytest.raises(Forbidden):
         agent.recheck()
+
+
+async def test_client_reads_an_upload_only_if_it_may_run_tasks_as_its_user():
+    store = Mock(limits=UploadFlags(), **{"read.return_value": SimpleNamespace(size=0)})
+    caller = caller_without(Action.RUN_TASKS, on=["bob"])
+    with contextlib.closing(UploadService(store)) as service:
+        assert (await service.read_chunk(GetUploadRequest(user="ann"), caller)).size == 0
+        with pytest.raises(Forbidden):
+            await service.read_chunk(GetUploadRequest(user="bob"), caller)

@@ -6,6 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from frameworks.jobs.core.api import proposals
+from frameworks.jobs.core.state.state import SHAPE_WIDTH
+from frameworks.jobs.marathon.api.batch import Batch
 from mesos_py.errors import Forbidden, InvalidValue, NotFound
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
@@ -207,3 +209,123 @@ def test_list_by_type_has_only_visible_jobs_of_that_type(world, action):
     ]
     act_without(world, action)
     assert world.request("GET", "/jobs", type="batch") == {"jobs": []}
+
+
+def test_owner_who_may_neither_view_nor_stop_its_work_does_not_see_it(world):
+    submit(world)
+    stop = Action.TEARDOWN_FRAMEWORKS
+    rule = {"principals": {"type": "NONE"}, OBJECT_KEY[stop]: {"type": "ANY"}}
+    for more, is_listed in (({}, True), ({stop: [rule]}, False)):
+        act_without(world, *VIEW, principal="ann", **more)
+        assert bool(world.request("GET", "/jobs")["jobs"]) is is_listed
+        assert bool(world.request("GET", "/submissions")["submissions"]) is is_listed
+    # Forbidden would reveal that the submission exists.
+    with pytest.raises(NotFound):
+        world.request("POST", "/submissions/1:cancel", {})
+
+
+def test_submission_stays_protected_after_its_job_is_deleted(world):
+    world.delete(name := submit(world)["job"])
+    world.run_for(30)
+    for withdrawn, is_named in (((), True), (VIEW, False)):
+        act_without(world, *withdrawn)
+        with pytest.raises(NotFound) as caught:
+            world.request("GET", f"/jobs/{name}")
+        assert ("job submissions 1" in caught.value.message) is is_named
+    act_without(world, Action.TEARDOWN_FRAMEWORKS, on="ann")
+    with pytest.raises(Forbidden):
+        world.request("POST", "/submissions/1:cancel", {})
+
+
+def test_control_of_a_submission_needs_the_right_to_stop_its_jobs_new_owner(world):
+    world.shell.core.state.jobs[submit(world)["job"]].current.owner = "bob"
+    act_without(world, Action.TEARDOWN_FRAMEWORKS, on="bob")
+    with pytest.raises(Forbidden):
+        world.request("POST", "/submissions/1:cancel", {})
+
+
+def test_submission_that_its_owner_may_no_longer_launch_leaves_the_queue(world):
+    def causes():
+        world.fail_over()
+        world.run_for(60)
+        found = world.request("GET", "/submissions")["submissions"]
+        return {each["records"][0]["cause"] for each in found}
+
+    for _ in range(SHAPE_WIDTH + 1):
+        world.request("POST", "/submissions", {"job": {"command": "x", "user": "u", "cpus": 99}})
+    assert "queue" in causes()
+    act_without(world, Action.RUN_TASKS, on="u", principal="ann")
+    assert "queue" not in causes()
+
+
+def test_declared_volume_needs_the_rights_to_reserve_and_to_view_its_role(world):
+    job = service("db", role="data", volume={"id": "v", "path": "v", "size": "1MB"})
+    act_without(world, Action.RESERVE_RESOURCES, on="data")
+    with pytest.raises(Forbidden, match="reserve_resources"):
+        world.apply(job)
+    act_without(world)
+    world.deploy(job)
+    assert world.request("GET", "/volumes")["volumes"]
+    act_without(world, Action.VIEW_ROLES, on="data")
+    assert world.request("GET", "/volumes")["volumes"] == []
+
+
+def put_group(world, name="shop", **fields):
+    """Change a Marathon group, and return its new version."""
+    version = world.ok("PUT", f"/groups/{name}", fields)["version"]
+    world.finish()
+    world.run_for(1)
+    return version
+
+
+def test_hidden_group_is_unknown_and_its_name_cannot_be_taken(world):
+    put_group(world, apps=[app("a", user="first")])
+    act_without(world, *VIEW)
+    assert world.send("GET", "/groups/shop").status == 404
+    assert world.send("PUT", "/groups/shop", {"dependencies": ["/db"]}).status == 403
+
+
+def test_app_replaces_only_its_own_owners_empty_group(world):
+    put_group(world)
+    for principal, status in (("eve", 422), ("ann", 201)):
+        act_without(world, principal=principal)
+        assert world.send("POST", "/apps", app("shop")).status == status
+
+
+def test_removing_an_empty_subgroup_needs_the_right_to_stop_its_owner(world):
+    put_group(world, groups=[{"id": "empty"}])
+    act_without(world, Action.TEARDOWN_FRAMEWORKS, on="ann")
+    assert world.send("PUT", "/groups/shop", {"groups": []}).status == 403
+    act_without(world)
+    assert world.send("PUT", "/groups/shop", {"groups": []}).status == 200
+
+
+def test_settings_of_an_implied_group_need_an_app_in_it_or_the_right_to_stop_its_owner(world):
+    world.create(app("shop/z"))
+    act_without(world, Action.TEARDOWN_FRAMEWORKS, on="ann")
+    assert world.send("PUT", "/groups/shop", {"dependencies": ["/web"]}).status == 403
+    world.create(app("shop/a"))
+    assert world.send("PUT", "/groups/shop", {"dependencies": ["/web"]}).status == 200
+
+
+def test_group_can_enforce_only_a_role_that_the_caller_may_use(world):
+    act_without(world, Action.REGISTER_FRAMEWORKS, on="shop")
+    assert world.send("PUT", "/groups/shop", {"enforceRole": True}).status == 403
+    assert world.send("PUT", "/groups/other", {"enforceRole": True}).status == 200
+
+
+@pytest.mark.parametrize(
+    ("action", "target"), [(Action.TEARDOWN_FRAMEWORKS, "ann"), (Action.RUN_TASKS, "first")]
+)
+def test_group_rollback_checks_a_removed_app_before_it_reads_the_secrets(
+    world, monkeypatch, action, target
+):
+    version = put_group(world, apps=[app("a", user="first")])
+    put_group(world, apps=[])
+    monkeypatch.setattr(Batch, "_add", add := Mock())
+    act_without(world, action, on=target)
+    assert world.send("PUT", "/groups/shop", {"version": version}).status == 403
+    add.assert_not_called()
+    act_without(world)
+    world.ok("PUT", "/groups/shop", {"version": version})
+    add.assert_called_once()

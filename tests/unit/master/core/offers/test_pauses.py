@@ -12,9 +12,11 @@ from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING,
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.whole_cores import WHOLE_CORES_LABEL
 from mesos_py.resources import Resources
+from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from tests.kit.denials import caller_without
 from tests.kit.master.scripted import ScriptedWorld
 
 LONG = "cpus:4;mem:1024"
@@ -318,3 +320,12 @@ def test_longest_lease_is_never_rounded_beyond_what_the_agent_accepts(scene):
     for _ in range(50):
         scene.world.advance(161.7)
         assert scene.pause(1e9)[-1].seconds <= MAX_LEASE_S
+
+
+@pytest.mark.parametrize("hidden", ["secret", "another"])
+def test_reason_for_a_pause_names_only_roles_that_the_owner_may_view(hidden):
+    scene = Scene()
+    caller = caller_without(Action.VIEW_ROLES, on=[hidden])
+    scene.world.cluster.frameworks[scene.owner.id].caller = caller
+    scene.world.pause(scene.owner, scene.agent, "long", 600, reason="for role 'secret'")
+    assert ("secret" in scene.owner.updates()[0].pause.message) == (hidden != "secret")
