@@ -162,7 +162,7 @@ def _part(text: str) -> tuple[int, int]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.getoption("--target") == "test" and targets.is_frozen(str(collection_path)):
+    if config.getoption("--target") == "test" and targets.has_no_quick_test(collection_path):
         return True  # saves importing these files only to deselect their tests
     part: tuple[int, int] | None = config.getoption("--part")
     if part is None or not collection_path.match("test_*.py"):

@@ -10,7 +10,7 @@ python=(.venv/bin/python)
 case "${1:-}" in
     test | test-system) profile=ci selection=(--target "$1") ;;
     test-frozen) profile=ci selection=(-m 'not extended') ;;
-    test-fast) profile=fast selection=(--target test -m 'not long') ;;
+    test-fast) profile=fast selection=(--target test) ;;
     test-full) profile=full selection=() ;;
     test-extended) profile=full selection=(--exec-daemons -m 'extended or hypothesis') ;;
     test-http) profile=full selection=(--exec-daemons --transport http) ;;
@@ -124,31 +124,28 @@ count() {
 
 totals() { echo "$target: $(count passed) passed, $(count 'failed|error') failed, $(count skipped) skipped"; }
 
-# Wait for the background steps, and exit if any step has failed. The argument names what then does not run.
+# Wait for the background steps, and exit if any step has failed.
 stop_on_failure() {
-    local failed
+    local failed name
     wait
     failed=$(cd "$scratch" && grep -Lx 0 ./*.status | xargs -r basename -s .status | xargs)
     [ -n "$failed" ] || return 0
     # Repeat the failures last, because CI systems often show only the end of the output.
     grep -hE '^(FAILED|ERROR) ' "$scratch"/*.log | tail -n 15
-    if [ -n "${1:-}" ]; then
-        remove "$scratch"
-        echo "$target: FAILED: $failed; $1 did not run" >&2
-    else
-        totals
-        echo "$target: FAILED: $failed; logs and work directories are in $scratch" >&2
-    fi
+    for name in $failed; do
+        [[ ! $name =~ ^(lint|types)$ ]] || tail -n 15 "$scratch/$name.log"
+    done
+    totals
+    echo "$target: FAILED: $failed; logs and work directories are in $scratch" >&2
     exit 1
 }
 
 # --- Targets -------------------------------------------------------------------------------------
 
+# A cold mypy takes a minute or more, so the tests do not wait for these checks.
 check_code() {
-    echo "$target: running lint and mypy"
     start make_step lint
     start make_step types
-    stop_on_failure "the tests"
 }
 
 run_test() {
@@ -156,10 +153,9 @@ run_test() {
     # Libraries such as Dask leave files in the temporary directory.
     export TMPDIR=$scratch/tmp && mkdir --mode 1777 "$TMPDIR"
     check_code
-    echo "$target: running the unit, property, compatibility and smoke tests"
+    echo "$target: running lint, mypy, and the unit, property, compatibility and smoke tests"
     mapfile -t smoke < <(targets smoke)
-    start_parts property "$cores" tests/property
-    start_parts unit "$cores" tests/unit tests/compat
+    start_parts unit "$cores" tests/{unit,property,compat}
     process_suite smoke "$cores" "${smoke[@]}"
 }
 

@@ -6,6 +6,7 @@ import re
 import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import click
@@ -60,6 +61,7 @@ _INTERNAL_LITERALS = {"frames", "whole", "mesos_py_launch", "spark.mesos_py.adde
 _INTERNAL_MESSAGES = re.compile(r"jobs_pb2 [\w.]+\.(Input|Output)\b")
 
 
+@cache
 def commands() -> dict[str, list[str]]:
     """Describe every command's flags, arguments and choices."""
     return dict(_commands("mesos-py", group))
@@ -111,6 +113,7 @@ def codes() -> dict[str, list[str]]:
     return found
 
 
+@cache
 def protocol() -> dict[str, list[str]]:
     """Describe every protobuf message, enum and gRPC service."""
     found: dict[str, list[str]] = {}

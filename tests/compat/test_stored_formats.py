@@ -200,7 +200,7 @@ def test_fetcher_runs_a_job_written_by_an_earlier_release(fixtures, tmp_path):
 def test_mapreduce_journal_from_an_earlier_release_is_read_in_full(stored):
     written = [
         json.loads(line.partition(" ")[2])
-        for path in sorted(stored.glob("mapreduce/state/journal/*/*"))
+        for path in sorted((stored / "mapreduce/state/journal").glob("*/*"))
         for line in path.read_text().splitlines()[1:-1]
     ]
     assert len({record["type"] for record in written}) == 14
@@ -429,7 +429,7 @@ _READERS: dict[str, Any] = {
 @pytest.mark.parametrize("name", _READERS)
 def test_state_file_in_a_newer_format_is_refused_and_left_unchanged(stored, name):
     def contents():
-        return {path: path.read_bytes() for path in stored.rglob("*") if path.is_file()}
+        return {path: path.read_bytes() for path in stored.directory.rglob("*") if path.is_file()}
 
     path = stored / name
     text, found = re.subn(r'"format": ?1\b', '"format": 99', path.read_text(), count=1)

@@ -34,11 +34,17 @@ def is_frozen(path):
     return _FROZEN.search(path) is not None
 
 
+def has_no_quick_test(path):
+    """Return whether `make test` can leave out a file or directory without importing it."""
+    is_long = path.match("test_*.py") and "\npytestmark = pytest.mark.long\n" in path.read_text()
+    return is_long or is_frozen(str(path))
+
+
 def target_of(test_id, markers):
     """Return the first of TARGETS that runs a test, given the names of the test's markers."""
     if "extended" in markers:
         return "release-check"
-    if "needs" in markers or is_frozen(test_id):
+    if {"needs", "long"} & markers or is_frozen(test_id):
         return "test-system"
     return "test" if test_id.startswith(_IN_PROCESS) or test_id in _SMOKE else "test-system"
 
@@ -52,8 +58,8 @@ def left_to_test_system():
     parts = (
         f"real-process tests of {', '.join(CLAIMS['test-system'])}",
         "the other real-process tests of the master, the agent, the commands and the HTTP APIs",
-        "the unit tests that need root or a system package",
-        "the frozen engines: MapReduce, RDD, the web farm, flow and Torque (alone: make test-frozen)",
+        "the unit and property tests that are slow, or need root or a system package",
+        "the frozen engines, such as MapReduce and the flow scheduler (alone: make test-frozen)",
         "the build of the manual, and the lowest supported versions of the dependencies",
     )
     return [

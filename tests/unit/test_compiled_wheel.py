@@ -2,7 +2,11 @@
 
 import importlib
 
+import pytest
+
 from master.compiled.manifest import MODULES, ROOT
+
+pytestmark = pytest.mark.long
 
 
 def module_name(path):

@@ -113,6 +113,7 @@ def test_size_option_discovery_finds_options_of_every_kind():
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("text", "size_mb"), SPELLINGS_MB.items())
 def test_every_size_option_accepts_every_spelling(text, size_mb):
     found = {name: read_mb(name, text) for name in size_options()}

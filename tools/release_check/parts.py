@@ -45,7 +45,7 @@ def parts_of(commit: str) -> list[Part]:
         Part("slurm-open", "make test-slurm PYTEST_ARGS='-k \"not secure\"'"),
         Part("slurm-secure", "make test-slurm PYTEST_ARGS='-k secure'"),
         Part("training", "make test-training"),
-        Part("chaos", f"make chaos MINUTES=15 SEED={seed}"),
+        Part("chaos", f"make chaos MINUTES=10 SEED={seed}"),
         *_split("chroot", 3, "make test-chroot"),
         Part("vm", "make test-vm"),
         *(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
@@ -20,6 +21,8 @@ from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import FRAMEWORK, AgentWorld, command
+
+pytestmark = pytest.mark.long
 
 Call = agent_pb2.Call
 

@@ -1,10 +1,13 @@
 """The pool's counts and member states under any order of calls."""
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from mesos_py import Resources
 from mesos_py.pools.core.pool import Phase, Pool, PoolRules
+
+pytestmark = pytest.mark.long
 
 SIZE = Resources.of(cpus=1)
 AGENTS = st.sampled_from(["a", "b", "c"])

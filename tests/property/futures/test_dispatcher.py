@@ -9,6 +9,8 @@ from mesos_py.futures.core.dispatcher import MAX_BATCH, Call, Dispatcher, Loss
 from mesos_py.futures.future import CallFuture
 from tests.kit.seeds import seeds
 
+pytestmark = pytest.mark.long
+
 
 class World:
     """Model workers whose replies arrive late, and possibly after the worker was given up."""

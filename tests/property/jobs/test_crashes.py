@@ -5,6 +5,8 @@ import pytest
 from tests.kit.job_world.scenarios import check_convergence, check_deletion
 from tests.kit.job_world.world import HTTP, World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 
 def update_and_rollback(world):
     job = service(instances=2, update={"canary": 1, "stable_for": "3s", "failures": 1}, **HTTP)

@@ -46,6 +46,7 @@ def other_value(value):
     return f"{value or ''}1"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SAMPLES)
 def test_changing_any_value_changes_a_job_or_is_reported(name):
     before = Converted(sample(name))

@@ -14,6 +14,8 @@ from mesos_py.errors import Conflict, InvalidValue, NotFound, TooLarge
 from tests.kit.job_world.definitions import FULL_JOBS, SECRETS
 from tests.kit.job_world.world import World, batch, service
 
+pytestmark = pytest.mark.long
+
 AWKWARD = [
     *(None, True, 0, -1, 0.0001, 1.5, 2**31, 2**64, 10**400, 1e308, float("inf"), float("nan")),
     *("", " ", "\0", "\ud800", "\x1b[2J", "²", "a=b", "..", "/", "*", "(", "{", "{0}", "x" * 5000),

@@ -16,6 +16,8 @@ from tests.kit.job_world.definitions import FULL_SERVICE, SECRETS
 from tests.kit.job_world.marathon import CHECKED, FULL_APP, PERSISTENT, Marathon, app
 from tests.property.jobs.test_inputs import AWKWARD, mutations, paths, replaced
 
+pytestmark = pytest.mark.long
+
 GROUP = {
     "id": "shop",
     "enforceRole": True,

@@ -11,6 +11,8 @@ from tests.kit.job_world.pipelines import FIRST_WAITING_SEED, run
 from tests.kit.job_world.scenarios import check_convergence
 from tests.kit.job_world.world import World, batch
 
+pytestmark = pytest.mark.long
+
 CHUNK = 20
 CHECKS = {
     *("parent-finished", "parent-succeeded", "same-night", "own-date", "no-overlap"),
@@ -18,7 +20,6 @@ CHECKS = {
 }
 
 
-@pytest.mark.long
 def test_invariants_hold_in_a_random_pipeline():
     assert run(2).keys() >= CHECKS
 

@@ -11,6 +11,8 @@ from master.core.agents import evacuation
 from tests.kit.job_world.invariants import Violation
 from tests.kit.job_world.planned import run
 
+pytestmark = pytest.mark.long
+
 CHUNK = 50
 
 

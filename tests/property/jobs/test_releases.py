@@ -12,6 +12,8 @@ from frameworks.jobs.marathon.api.batch import Batch
 from tests.kit.job_world.invariants import Violation
 from tests.kit.job_world.releases import run
 
+pytestmark = pytest.mark.long
+
 CHECKS = {"rollback-version", "rollback-count", "same-request", "same-file", "takes-effect"}
 
 

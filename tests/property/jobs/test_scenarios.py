@@ -15,6 +15,8 @@ from frameworks.jobs.core.state.state import State
 from tests.kit.job_world.invariants import Violation
 from tests.kit.job_world.scenarios import run
 
+pytestmark = pytest.mark.long
+
 CHUNK = 100
 CHECKS = {
     *("stored-first", "unique-id", "durable", "availability", "surge", "at-most-once", "placement"),

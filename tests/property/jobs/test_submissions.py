@@ -13,6 +13,8 @@ from frameworks.jobs.core.submissions.progress import ENDED
 from mesos_py.errors import Conflict
 from tests.kit.job_world.submissions import SubmissionWorld
 
+pytestmark = pytest.mark.long
+
 
 class Scenario:
     def __init__(self, seed):

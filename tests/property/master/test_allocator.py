@@ -18,6 +18,8 @@ from mesos_py.testing.allocator_harness import AllocatorHarness
 from mesos_py.testing.allocator_runs import RandomRun
 from tests.property.master.model.fairness import Fairness, below, child
 
+pytestmark = pytest.mark.long
+
 POLICIES = {
     "r": RolePolicy(priority=1),
     "r/x": RolePolicy(weight=3.0),

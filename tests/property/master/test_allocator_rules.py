@@ -22,6 +22,8 @@ from mesos_py.testing.allocator_reserved_contract import ConvertedRun
 from mesos_py.testing.allocator_rules_runs import RuledRun, random_options
 from mesos_py.testing.allocator_runs import RandomRun
 
+pytestmark = pytest.mark.long
+
 ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 
 

@@ -21,6 +21,8 @@ from hypothesis import settings
 from tests.property.master.model import history as histories
 from tests.property.master.model.run import Run
 
+pytestmark = pytest.mark.long
+
 REPOSITORY = Path(__file__).parents[3]
 _PROFILE = settings()
 _HISTORIES = _PROFILE.max_examples

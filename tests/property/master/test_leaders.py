@@ -24,6 +24,7 @@ _MEANT: Final = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", range(PARTS))
 def test_random_master_failovers_lose_no_confirmed_state(part):
     _CAMPAIGN.play_part(part)

@@ -5,11 +5,14 @@ consistent ledger.
 import asyncio
 import json
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesos_py.v1 import operator_pb2 as op
 from tests.kit.master.http_app import JSON, http_master
+
+pytestmark = pytest.mark.long
 
 KINDS = sorted(set(op.Call.Type.keys()) - {"SUBSCRIBE"})
 NAMES = [

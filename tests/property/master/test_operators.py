@@ -25,6 +25,7 @@ _MEANT: Final = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", range(PARTS))
 def test_random_operator_requests_during_master_failovers_lose_no_state(part):
     _CAMPAIGN.play_part(part)

@@ -13,6 +13,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from tests.kit.master.scripted import ScriptedWorld
 
+pytestmark = pytest.mark.long
+
 CPUS = 6
 
 

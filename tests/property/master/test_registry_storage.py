@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -24,6 +25,8 @@ from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InternalError, Superseded
 from tests.kit.master.fake_tree import Died, Fault, World
 from tests.kit.master.on_fake_tree import OnFake
+
+pytestmark = pytest.mark.long
 
 
 def _noise(seed: int) -> bytes:

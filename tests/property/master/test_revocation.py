@@ -19,6 +19,8 @@ from mesos_py.testing.allocator_runs import RandomRun
 from mesos_py.victims import POLICIES as VICTIM_POLICIES
 from tests.kit.master.revocable import RevocableHarness
 
+pytestmark = pytest.mark.long
+
 ROLES = ("r", "s", "t")
 POLICIES = {"s": RolePolicy(weight=2.0), "t": RolePolicy(guarantee={"cpus": 3000})}
 
@@ -324,12 +326,10 @@ def test_seed_5058123_kills_no_task_needlessly(victims):
     Campaign(5058123, victims).go(200)
 
 
-@pytest.mark.long
 def test_only_the_tasks_that_had_victims_may_use_the_headroom_of_a_guarantee():
     Campaign(13).go(2000)
 
 
-@pytest.mark.long
 @pytest.mark.extended
 def test_long_random_run_keeps_the_revocation_invariants():
     steps = 1000 * settings().max_examples  # 100,000 in the full profile

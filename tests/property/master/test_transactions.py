@@ -17,6 +17,8 @@ from mesos_py.v1.scheduler_pb2 import Event
 from tests.kit.master.core import World
 from tests.kit.master.transactions import SharedFramework, reasons, snapshot
 
+pytestmark = pytest.mark.long
+
 SIZE = "cpus:4;mem:400;ports:[1-3]"
 LIMIT = 5000
 

@@ -9,6 +9,8 @@ from tests.kit.agent import core
 from tests.kit.agent.volumes import agent_with_disk
 from tests.property.master.model.volumes import CalmModel, UnwillingModel, VolumesModel
 
+pytestmark = pytest.mark.long
+
 # In the last two, a task mounts its volume at another path when its agent re-registers with a new
 # master.
 SEEDS = (*range(20), 1041, 1078)

@@ -13,7 +13,7 @@ from tests.kit.master.plan_world import apply, column, join, need, new_world, re
 from tests.kit.master.plans import EAGER, planned, random_consumers
 from tests.kit.seeds import seeds
 
-pytestmark = pytest.mark.parametrize("seed", seeds(12))
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("seed", seeds(12))]
 
 # Time zones, each with a day before a daylight saving change.
 CLOCK_CHANGES = [

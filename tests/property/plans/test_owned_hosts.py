@@ -10,7 +10,7 @@ from master.core import invariants
 from tests.kit.master.plans import EAGER, Placed, planned
 from tests.kit.seeds import seeds
 
-pytestmark = pytest.mark.parametrize("seed", seeds(12))
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("seed", seeds(12))]
 
 BORROWER = 'borrow = true, reclaim_grace = "2s"'
 

@@ -17,7 +17,7 @@ from tests.kit.master.plans import load_plan, random_consumers
 from tests.kit.seeds import seeds
 
 PLANS_PER_SEED = 60
-pytestmark = pytest.mark.parametrize("seed", seeds(4))
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("seed", seeds(4))]
 
 
 @dataclass

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
@@ -22,6 +23,8 @@ from mesos_py.resources.reservation_keys import (
 )
 from mesos_py.resources.volume_info import Volume
 from mesos_py.v1 import types_pb2 as pb
+
+pytestmark = pytest.mark.long
 
 TEXTS = st.text(st.characters(codec="utf-8", exclude_categories=("Cs", "Cc")), max_size=6)
 PARTS = st.text("ab([{\"',:;)]}é.", min_size=1, max_size=5).filter(

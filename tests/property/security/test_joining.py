@@ -21,6 +21,8 @@ from mesos_py.security.identity import Identity
 from mesos_py.security.joining import client, issuer, members, renewal, requests
 from mesos_py.security.tls import certificates, chains, self_check
 
+pytestmark = pytest.mark.long
+
 DAY = datetime.timedelta(1)
 MASTERS = {"m1": 1, "m2": 2, "m3": 3}
 HOSTS = ("a1", "a2", f"{'long.' * 14}one", f"{'long.' * 14}two")

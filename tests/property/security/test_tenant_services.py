@@ -26,6 +26,8 @@ from mesos_py.v1.transfer_pb2 import GetUploadRequest, PutUploadRequest
 from tests.kit.tenant_services import DEPUTY, MONITOR, ROLE_ACTIONS, USER_ACTIONS, ServiceCluster
 from tests.kit.tenants import ADMIN, ROLES, TENANTS, USERS
 
+pytestmark = pytest.mark.long
+
 SEEDS = {"full": 40, "long": 200}.get(os.environ.get("HYPOTHESIS_PROFILE"), 3)
 SPARE_SEEDS = 20
 STEPS = 50

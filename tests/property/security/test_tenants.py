@@ -23,6 +23,8 @@ from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.tenant_jobs import SECRET, JobCluster
 from tests.kit.tenants import ADMIN, ROLES, TENANTS, USERS, Scheduler, TenantCluster, require_own
 
+pytestmark = pytest.mark.long
+
 SEEDS = {"fast": 5, "full": 400, "long": 2000}.get(os.environ.get("HYPOTHESIS_PROFILE"), 30)
 STEPS = 120
 ALL_USERS = ("", *(user for users in USERS.values() for user in users))

@@ -12,6 +12,8 @@ from tests.kit.sharing import cluster, schedulers
 from tests.kit.sharing.runner import run
 from tests.kit.sharing.scenario import HOUR_S, Job, Plan, Role, Scenario, Window
 
+pytestmark = pytest.mark.long
+
 MEDIUM, LARGE, ROOMY = (2, 4, 0), (4, 8, 0), (4, 16, 0)
 SHORT = Job("bob", 2, start_s=600, run_s=(40,), limit_s=60)
 BURST = Scenario((ROOMY,), (Job("ann", 4, scheduler="jobs", pausable=True), SHORT))

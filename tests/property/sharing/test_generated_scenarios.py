@@ -7,6 +7,8 @@ import pytest
 from tests.kit.sharing.generator import FIRST_FEATURE_SEED, QUICK_SEEDS, generate
 from tests.kit.sharing.runner import run
 
+pytestmark = pytest.mark.long
+
 CHUNK = 250
 # What the quick seeds must reach: every check, and the situations that some of them depend on.
 REACHED = (

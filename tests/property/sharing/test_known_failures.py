@@ -9,6 +9,8 @@ import pytest
 from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
 
+pytestmark = pytest.mark.long
+
 # The check, the symptom and the seeds.
 KNOWN_FAILURES = [
     (

@@ -8,6 +8,8 @@ from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
 from tests.kit.sharing.scenario import Job, Plan, Role, Scenario
 
+pytestmark = pytest.mark.long
+
 SMALL, MEDIUM, LARGE = (1, 2, 0), (2, 4, 0), (4, 8, 0)
 
 

@@ -67,6 +67,7 @@ def test_accepted_job_fits_the_cluster_and_holds_its_default_step(rng):
         assert len(placement.tasks) == found.tasks, options
 
 
+@pytest.mark.long
 def test_malformed_values_raise_only_slurm_errors(rng):
     names = ["nodes", "mem", "time", "array", "gres", "gpus", "signal", "dependency", "constraint"]
     listing = Listing([Submission(1, "x", "x", "*", "ann", "pending", 1, {}, 0)], "", 0)

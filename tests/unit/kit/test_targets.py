@@ -12,7 +12,7 @@ SMOKE = guards("test")[0]
 @pytest.mark.parametrize(
     ("test_id", "markers", "target"),
     [
-        ("tests/unit/master/test_a.py::test_a", {"long"}, "test"),
+        ("tests/unit/master/test_a.py::test_a", {"long"}, "test-system"),
         ("tests/property/jobs/test_a.py::test_a", set(), "test"),
         ("tests/compat/test_a.py::test_a[rdd/]", set(), "test"),
         (SMOKE, set(), "test"),

@@ -54,6 +54,7 @@ def megabytes(work_dir, code, volume_bytes=0):
         return round(Footprints(str(work_dir)).measure(("c",), task.pid, volume_bytes).bytes / MB)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "code",
     [

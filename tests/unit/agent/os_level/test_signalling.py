@@ -14,6 +14,8 @@ from agent.os_level.signalling.ordered_stops import OrderedStops
 from agent.os_level.signalling.targets import Target, notify
 from tests.kit.waiting import until, until_asleep
 
+pytestmark = pytest.mark.long
+
 # Like PyTorch, it fails if its worker is signalled first. It notes every signal that it gets.
 PROGRAM = """
 import os, signal, sys, time

@@ -8,6 +8,8 @@ import pytest
 from bench.plans import experiments
 from tests.kit.master.plans import consumer
 
+pytestmark = pytest.mark.long
+
 BOUNDARY_S = 360.0
 START = datetime(2026, 6, 1, 15, 54, tzinfo=ZoneInfo(experiments.ZONE))
 

@@ -58,6 +58,7 @@ def test_tasks_run_if_they_fit_their_consumers_slots_on_some_agent(
     assert consumer(cluster, "a").used["slots"] <= 4
 
 
+@pytest.mark.long
 @each_workload
 def test_owner_reclaims_its_slots_on_the_agent_that_its_tasks_need(agents, task, count):
     cluster = cluster_of(agents, {"a": "owned = 4, lend = true", "b": "borrow = true"})

@@ -12,6 +12,8 @@ from tests.kit.master.plan_world import apply, join, need, new_world, read, succ
 from tests.kit.master.plans import EAGER, GROUP, Placed, plan_text, planned, read_status
 from tests.kit.master.transactions import SharedFramework
 
+pytestmark = pytest.mark.long
+
 OWNER = 'owned_hosts = ["node1"], lend = true'
 LENDING = {"web": OWNER, "batch": "borrow = true"}
 RESOURCES = 'units = "resources"'

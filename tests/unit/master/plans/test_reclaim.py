@@ -9,6 +9,8 @@ from bench.plans.virtual import Load, slots
 from mesos_py.resources import Resources
 from tests.kit.master.plans import EAGER, GROUP, consumer, load_plan, plan_text, planned
 
+pytestmark = pytest.mark.long
+
 LOAN = {"owner": "owned = 8, lend = true", "b": "borrow = true"}
 
 

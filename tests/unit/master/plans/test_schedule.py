@@ -52,6 +52,7 @@ def test_plan_interval_boundary_in_a_repeated_dst_hour_takes_effect_once():
     assert schedule.period_at(plan, utc(10, 25, 1, 15)) == ("x", utc(10, 25, 0, 30), utc(10, 25, 5))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("zone", ZONES)
 def test_plan_periods_cover_a_year_without_gaps_with_two_switches_a_day(zone):
     plan = plan_with(zone, night=("23:30", "02:15"))

@@ -9,6 +9,8 @@ from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from tests.kit.master.plans import EAGER, Placed, consumer, plan_text, read_status
 
+pytestmark = pytest.mark.long
+
 CPU = Resources.of(cpus=1, mem=128)
 GPU = Resources.of(cpus=1, mem=128, gpus=1)
 FOUR = "cpus:4;mem:4096"

@@ -21,6 +21,7 @@ from tests.kit.master.fake_tree import World
 from tests.kit.master.on_fake_tree import PATH, OnFake
 
 
+@pytest.mark.long
 async def test_restore_that_stops_after_any_transaction_leaves_the_old_or_the_new_registry():
     old, world = {"jobs/job/old": b"x"}, World()
     big = {f"jobs/job/{n}": random.Random(n).randbytes(200_000) for n in range(10)}

@@ -102,6 +102,7 @@ def test_daemon_that_starts_at_boot_is_restarted_for_what_can_still_appear(tmp_p
     assert of_error(caught.value) == code
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "flag"), [("master", "--config="), ("agent", "--master=file://")])
 def test_daemon_with_a_missing_settings_file_exits_with_1(tmp_path, kind, flag):
     argv = [*MESOS_PY, kind, f"{flag}{tmp_path}/absent", f"--work-dir={tmp_path}/work"]

@@ -250,6 +250,7 @@ def test_toml_values_incompatible_with_the_flag_type_are_rejected(
         kind.read(native)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ALL, ids=lambda kind: kind.name)
 @given(text=st.text() | st.from_regex(r"[-+0-9.a-zA-Z:,]{0,12}", fullmatch=True))
 def test_flag_types_reject_or_round_trip_any_string(kind: Kind[object], text: str) -> None:

@@ -60,6 +60,7 @@ async def test_request_body_is_decompressed_or_rejected_by_its_content_encoding(
     assert (head.status, answer == b"abc") == (status, status == 200)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "login", "status", "peak_mb"),
     [("/echo", LOGIN, 413, 6), ("/echo", {}, 401, 1), ("/unknown", {}, 404, 1)],

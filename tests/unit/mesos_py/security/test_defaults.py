@@ -16,6 +16,7 @@ from mesos_py.v1.types_pb2 import FrameworkInfo
 MASTERS = "m1:5060,10.0.0.1:5060"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("commands", "expected"),
     [

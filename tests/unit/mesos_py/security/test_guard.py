@@ -25,6 +25,8 @@ from mesos_py.security.identity import Identity
 from mesos_py.security.tls import tls_errors
 from mesos_py.transport import rpc
 
+pytestmark = pytest.mark.long
+
 EXPIRED = datetime.timedelta(minutes=-1)
 
 

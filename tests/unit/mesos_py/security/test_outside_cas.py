@@ -22,6 +22,8 @@ from mesos_py.security.tls.revocation import parse_revocations
 from mesos_py.transport import rpc
 from tests.kit import pki
 
+pytestmark = pytest.mark.long
+
 ROOT = pki.issue("root", ca=True, days=3000)
 GOOD, OTHER = (pki.issue(name, ROOT, ca=True, days=1000) for name in ("good", "other"))
 MASTER = pki.issue("master", GOOD, days=300)

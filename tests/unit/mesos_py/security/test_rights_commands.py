@@ -6,6 +6,8 @@ import pytest
 
 from mesos_py.security.authority import Authority
 
+pytestmark = pytest.mark.long
+
 ANY = {"type": "ANY"}
 
 

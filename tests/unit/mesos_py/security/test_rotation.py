@@ -18,6 +18,8 @@ from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls import certificates
 
+pytestmark = pytest.mark.long
+
 VERSION_1 = Path(__file__).parents[3] / "fixtures" / "security-directory-format-1"
 
 

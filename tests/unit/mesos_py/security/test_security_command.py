@@ -9,6 +9,8 @@ from master.security import make_guard
 from mesos_py.config import flags as config
 from mesos_py.security.guard import Realm
 
+pytestmark = pytest.mark.long
+
 
 def listed(security):
     return json.loads(security("list", "--json")[1])

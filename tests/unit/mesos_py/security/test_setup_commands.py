@@ -18,6 +18,8 @@ from mesos_py.security.joining.token import parse_token
 from tests.kit.machines.stand_in import StandInHost
 from tests.kit.targets import ROOT
 
+pytestmark = pytest.mark.long
+
 MASTERS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 JOIN = ("master", "--join=prod/127.0.0.1.token", "--zookeeper=zk")
 

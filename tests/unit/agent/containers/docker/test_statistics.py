@@ -1,5 +1,6 @@
 """dockerd's statistics mapped to the usage names common to all containers."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -106,6 +107,7 @@ _JSON = st.recursive(
 _PARTS = ("cpu_stats", "memory_stats", "pids_stats", "blkio_stats", "networks")
 
 
+@pytest.mark.long
 @given(st.dictionaries(st.sampled_from(_PARTS), _JSON))
 def test_malformed_docker_stats_are_skipped_without_raising(stats):
     for value in usage_of(stats, PLAIN).values():

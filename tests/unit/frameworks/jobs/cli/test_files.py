@@ -86,6 +86,7 @@ def test_history_without_access_to_the_files_exits_with_5(apply, cli, monkeypatc
     assert "cannot be compared: needs run_tasks" in ended.out
 
 
+@pytest.mark.long
 def test_folder_of_5000_files_fits_in_a_definition_and_has_a_short_diff(apply):
     apply(FILES)
     write({f"conf/{n}": "" for n in range(5000)})

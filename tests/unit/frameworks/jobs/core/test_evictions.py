@@ -6,6 +6,8 @@ from mesos_py.errors import Conflict
 from tests.kit.job_world.planned import PlannedWorld
 from tests.kit.job_world.world import HTTP, World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 FIXED_PORT = {"ports": [{"name": "http", "host": 31050}]}
 
 

@@ -9,6 +9,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.job_world.world import World, batch, service
 
+pytestmark = pytest.mark.long
+
 
 def gang(command="train", **fields):
     return batch(command=command, **{"instances": 3, "gang": True, **fields})

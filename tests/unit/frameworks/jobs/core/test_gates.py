@@ -7,6 +7,8 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.world import HTTP, World, batch, service
 
+pytestmark = pytest.mark.long
+
 DB = service("db", "db healthy_s=20", **HTTP)
 
 

@@ -116,6 +116,7 @@ def test_status_shows_why_a_pause_failed(monkeypatch):
     assert task["message"] == "the last pause failed: process 7 did not stop"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("event", ["none", "crash", "fail_over"])
 @pytest.mark.parametrize("event_after_s", [10, 120])
 def test_timeout_stops_during_a_pause(event, event_after_s):

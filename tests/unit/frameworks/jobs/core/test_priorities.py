@@ -8,6 +8,8 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.task_units import LABELS, UnitLabels, unit_labels
 from tests.kit.job_world.world import World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 
 def labels(world, name):
     return {unit_labels(each.info.labels) for each in world.alive(name)}

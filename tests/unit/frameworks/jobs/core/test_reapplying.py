@@ -5,6 +5,8 @@ import pytest
 from mesos_py.security.authorization.grants import user_grants
 from tests.kit.job_world.world import World, batch, service
 
+pytestmark = pytest.mark.long
+
 ANN = {"role": "a", "user": "ann"}
 BOB = {"role": "b", "user": "bob"}
 DAILY = {"cron": "@daily"}

@@ -5,6 +5,8 @@ import pytest
 from mesos_py.errors import Conflict
 from tests.kit.job_world.world import World, batch, service
 
+pytestmark = pytest.mark.long
+
 CRASHES = "run_s=1 code=1"
 QUICK = {"stable_for": "2s", "failures": 1}
 

@@ -6,6 +6,8 @@ from tests.kit.job_world.marathon import CHECKED, Marathon, app
 from tests.kit.job_world.planned import PlannedWorld
 from tests.kit.job_world.world import HTTP, batch, service
 
+pytestmark = pytest.mark.long
+
 
 def crash(world, index):
     """Make one instance crash, and all later ones too."""

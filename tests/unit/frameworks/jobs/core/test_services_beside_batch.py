@@ -4,6 +4,8 @@ import pytest
 
 from tests.kit.job_world.world import World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 
 def array(role="a", instances=50, **fields):
     return batch(f"work-{role}", "forever", role=role, instances=instances, **fields)

@@ -8,6 +8,8 @@ from frameworks.jobs.core.spec import parse_job, templates
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.world import HTTP, World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 BACKENDS = {
     "path": "lb.cfg",
     "text": '{{ endpoints("web") | sort(attribute="address") | join(" ") }}',

@@ -7,6 +7,8 @@ from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound, Unavail
 from mesos_py.security.authorization import grants
 from tests.kit.job_world.world import World, batch, service, system
 
+pytestmark = pytest.mark.long
+
 
 def volume(size="100MB", **fields):
     return {"id": "db-{index}", "path": "data", "size": size, **fields}

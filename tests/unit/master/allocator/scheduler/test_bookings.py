@@ -48,6 +48,7 @@ def test_freed_memory_is_booked_with_enough_free_cpus_for_the_claimants_tasks():
     assert (h.held_by("f"), h.held_by("f", "mem")) == (1, 100)
 
 
+@pytest.mark.long
 def test_expired_hold_on_revoked_resources_wakes_the_allocator_to_offer_them_to_others():
     h = full(revocation_hold_s=30.0)
     wants(h, 2)

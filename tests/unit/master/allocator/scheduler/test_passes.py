@@ -112,6 +112,7 @@ def test_revocation_rounds_rotate_through_a_large_cluster_until_they_find_a_vict
     assert [one.framework_id for one in found] == ["greedy"]
 
 
+@pytest.mark.long
 def test_very_large_need_is_met_in_batches_over_several_revocation_rounds():
     h = full(agents=500, tasks=1, total="cpus:1;mem:64")
     h.change_framework("f", needs=(need("cpus:1;mem:64", 250),))

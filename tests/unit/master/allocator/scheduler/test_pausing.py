@@ -187,6 +187,7 @@ def test_short_gang_pauses_nothing_unless_all_of_it_then_fits():
     assert paused(h) == []
 
 
+@pytest.mark.long
 def test_endless_short_work_pauses_a_task_for_a_bounded_part_of_its_life():
     h = busy(tasks=1, size="cpus:4;mem:64", ran_s=0.0, options={"fair_share_wait_s": math.inf})
     h.advance(100.0)

@@ -22,6 +22,8 @@ from mesos_py.v1.jobs_pb2 import Response
 from tests.kit.http.raw_http import Connection, connected, request
 from tests.kit.master.http_app import http_master
 
+pytestmark = pytest.mark.long
+
 HOST = "127.0.0.1"
 # More than the socket buffers hold.
 LARGE = 24 << 20

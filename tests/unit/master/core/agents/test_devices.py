@@ -147,6 +147,7 @@ def test_tasks_are_not_killed_for_their_missing_devices(mode, size, missing, vic
     world.check()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("missing", range(4))
 def test_gang_reclaims_the_working_devices_once_enough_have_returned(missing):
     world = World(allocator=gpu_plan())

@@ -12,6 +12,7 @@ from tests.kit.master.scenes import LeaderScene, agent_record, recovered
 Call = agent_pb2.Call
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [500, pytest.param(50_000, marks=pytest.mark.extended)])
 def test_failover_of_375_seconds_marks_only_the_dead_agent_unreachable(count):
     records = {f"agent/a{n}": agent_record(f"a{n}") for n in range(count + 1)}

@@ -13,6 +13,8 @@ from tests.kit.master.core import World
 from tests.kit.master.plans import load_plan
 from tests.kit.master.transactions import SharedFramework
 
+pytestmark = pytest.mark.long
+
 TASK = "cpus:1;mem:64"
 STEP_S = 0.25
 

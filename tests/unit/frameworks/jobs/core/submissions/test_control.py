@@ -60,6 +60,7 @@ def test_requeue_restarts_a_running_and_an_ended_submission(world, gang):
     assert len(world.launches()) == 3 * gang.get("instances", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("limit", [100, 7])
 def test_start_with_failed_runs_only_what_has_not_succeeded(world, monkeypatch, limit):
     monkeypatch.setattr(runs, "MAX_FAILED_RANGES", 3)

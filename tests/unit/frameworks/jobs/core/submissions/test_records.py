@@ -65,6 +65,7 @@ def test_record_says_how_an_index_ended_after_its_job_is_deleted(world, gang, fi
     assert not world.shell.core.state.jobs
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("gang", [False, True])
 @pytest.mark.parametrize("rerun", [True, False])
 @pytest.mark.parametrize("fault", ["preempted", "partition", "reboot"])

@@ -5,6 +5,8 @@ import pytest
 from tests.kit.job_world.marathon import CHECKED, Marathon, app
 from tests.kit.job_world.world import service
 
+pytestmark = pytest.mark.long
+
 CRASHING = {"cmd": "v2 run_s=0.1 code=1"}
 
 

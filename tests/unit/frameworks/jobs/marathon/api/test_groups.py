@@ -8,6 +8,8 @@ from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import CHECKED, Marathon, app
 from tests.kit.job_world.world import batch
 
+pytestmark = pytest.mark.long
+
 DB, WEB = "/shop/back/db", "/shop/front/web"
 
 
