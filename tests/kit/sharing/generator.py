@@ -11,10 +11,12 @@ from tests.kit.sharing.feature_themes import FeatureThemes
 from tests.kit.sharing.themes import Themes
 
 FIRST_FEATURE_SEED = 500_000
+# Rare scenarios that break a rule if the allocator ignores the priorities of one user's work.
+_PRIORITY_SEEDS = (4288, 4367, 4426)
 # The seeds of CI, which must also catch every mutation of the allocator.
 # They alternate between the two ranges, so that a mutation fails early in either.
 QUICK_SEEDS = sorted(
-    (*range(180), *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100)),
+    (*range(180), *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100), *_PRIORITY_SEEDS),
     key=lambda seed: seed % FIRST_FEATURE_SEED,
 )
 _FRESH_COUNT = 300
