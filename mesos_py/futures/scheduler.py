@@ -411,10 +411,14 @@ class CallScheduler(PoolScheduler[CallPool]):
         if frame.kind == Kind.TIMED_OUT:
             return errors.TimeLimitExceeded(f"{subject} hit its time limit of {frame.seconds:g} s")
         code, report, worker.memory_report = int(frame.data), worker.memory_report, ""
-        if report and code == -signal.SIGKILL:
-            advice = f"raise mem, now {self._pool.shape.mem_mb} MB"
+        ended = f"{subject} {describe_exit(code)}"
+        if code != -signal.SIGKILL:
+            return errors.CallCrashed(ended)
+        advice = f"raise mem, now {self._pool.shape.mem_mb} MB"
+        if report:
             return errors.CallCrashed(f"{subject} ran out of memory; {advice} ({report})")
-        return errors.CallCrashed(f"{subject} {describe_exit(code)}{memory_hint(code)}")
+        # On a busy host, the agent's report of the kill can arrive after the worker's.
+        return errors.CallCrashed(f"{ended}{memory_hint(code)} If so, {advice}")
 
     # --- Core thread: stopping -------------------------------------------------------------------
 
