@@ -47,6 +47,8 @@ def main(patterns: tuple[str, ...], status: bool, limit_minutes: int) -> None:
     try:
         for part in () if status else selected:
             run_part(part, commit, records, 60 * limit_minutes)
+    except OSError as error:
+        raise Refusal(f"cannot run or record a part: {error}") from None
     except KeyboardInterrupt:
         click.echo("interrupted; run the same command to resume")
         _print_table(parts, commit, records)

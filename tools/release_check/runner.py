@@ -18,6 +18,9 @@ from tools.release_check.records import Outcome, Record, Records
 
 # How long a stopped part may take to remove its containers, cgroups and mounts.
 CLEANUP_S: Final = 90.0
+# Leads a part's process group. `timeout` passes SIGINT on to the group, and `setpriv` makes the
+# kernel send that signal if the check itself is killed.
+_LEADER: Final = ("setpriv", "--pdeathsig", "INT", "timeout", f"--kill-after={CLEANUP_S}", "0")
 # These would make a part run fewer tests than its record claims.
 SELECTORS: Final = (
     *("PYTEST_ARGS", "PYTEST_ADDOPTS", "TESTS", "ONLY", "STAGE", "SEED", "MINUTES"),
@@ -79,13 +82,13 @@ def _execute(command: str, log: Path, lock: IO[str], limit_s: float) -> Outcome:
     with (
         log.open("wb") as output,
         subprocess.Popen(
-            ["bash", "-c", command],
+            [*_LEADER, "bash", "-c", command],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             env=environment,
             start_new_session=True,
-            # If this process is killed, the part keeps the lock and so cannot be started twice.
+            # If this process is killed, the part keeps the lock until it has cleaned up.
             pass_fds=[lock.fileno()],
         ) as process,
     ):
@@ -96,20 +99,27 @@ def _execute(command: str, log: Path, lock: IO[str], limit_s: float) -> Outcome:
         finally:
             if process.poll() is None:
                 _stop(psutil.Process(process.pid))
+            _kill_group(process.pid)
+
+
+def _kill_group(leader: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(leader, signal.SIGKILL)
 
 
 def _stop(leader: psutil.Process) -> None:
     """Interrupt a part, and kill what is left after CLEANUP_S or a second Ctrl-C."""
     processes = [leader, *leader.children(recursive=True)]
     try:
-        os.killpg(leader.pid, signal.SIGINT)
+        leader.send_signal(signal.SIGINT)
         # After SIGHUP, the terminal may be gone.
         with contextlib.suppress(OSError):
-            click.echo(f"waiting up to {CLEANUP_S:.0f} s for the tests to clean up")
+            click.echo(
+                f"waiting up to {CLEANUP_S:.0f} s for the tests to clean up; Ctrl-C kills them"
+            )
         psutil.wait_procs(processes, CLEANUP_S)
     finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(leader.pid, signal.SIGKILL)
+        _kill_group(leader.pid)
         for process in processes:
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.kill()

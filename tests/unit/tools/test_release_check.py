@@ -2,8 +2,10 @@
 
 import re
 import subprocess
+import sys
 from pathlib import Path
 
+import psutil
 import pytest
 from click.testing import CliRunner
 
@@ -88,8 +90,33 @@ def test_stopping_a_part_kills_a_child_that_has_its_own_session(monkeypatch):
     argv = ["sh", "-c", "setsid sh -c 'echo $$; exec sleep 600' & wait"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, start_new_session=True) as process:
         child = int(process.stdout.readline())
-        runner._stop(runner.psutil.Process(process.pid))
+        runner._stop(psutil.Process(process.pid))
     until(lambda: gone(child))
+
+
+def test_part_ends_when_the_check_is_killed(tmp_path):
+    script = (
+        "import pathlib, sys; from tools.release_check import runner; "
+        "runner._execute('echo $$; exec sleep 600', pathlib.Path(sys.argv[1]), sys.stderr, 600)"
+    )
+    log = tmp_path / "log"
+    with subprocess.Popen([sys.executable, "-c", script, log], cwd=ROOT) as process:
+        until(lambda: log.exists() and log.read_text())
+        pid = int(log.read_text())
+        leader = psutil.Process(pid).parent()
+        until(lambda: leader.status() == psutil.STATUS_SLEEPING)
+        process.kill()
+    until(lambda: gone(pid))
+
+
+def test_background_process_of_a_passed_part_is_killed(check):
+    assert check([part("a", "sleep 600 & echo $! >.cache/pid")])[0] == 0
+    until(lambda: gone(int(Path(".cache/pid").read_text())))
+
+
+def test_results_that_are_deleted_during_a_run_give_an_error(check):
+    status, text = check([part("a", "rm -r .cache/release-check")])
+    assert (status, "cannot run or record a part" in text) == (2, True)
 
 
 def test_part_that_another_process_runs_is_skipped_and_not_counted(check):
