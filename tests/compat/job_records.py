@@ -7,6 +7,7 @@ python -m tests.compat.job_records > tests/fixtures/NAME.json
 import json
 import sys
 
+from frameworks.jobs.core.state.store import FORMAT
 from tests.kit.job_world.definitions import FULL_JOBS, FULL_SERVICE, SECRETS
 from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import FULL_APP, Marathon
@@ -38,6 +39,12 @@ def _busy_world():
     world.apply(FULL_SERVICE | {"image": "shop:13"})
     world.hosts["h1"].partition()
     world.run_for(25)
+    # Earlier releases run this module too.
+    if FORMAT >= 6:
+        job = {"command": "run_s=1000", "cpus": 0.1}
+        number = world.request("POST", "/submissions", {"job": job})["number"]
+        world.run_for(1)
+        world.request("POST", f"/submissions/{number}:note", {"message": "full", "cause": "memory"})
     return world
 
 

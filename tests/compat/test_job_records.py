@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from frameworks.jobs.core.state.store import FORMAT
 from frameworks.jobs.marathon.api.adapter import Adapter
 from frameworks.jobs.marathon.api.calls import Call
 from mesos_py.security.caller import UNRESTRICTED
@@ -15,7 +16,7 @@ from tests.kit.job_world.marathon import Marathon
 
 # One file for each format, and one written by each release that has jobs.
 FILES = [
-    *(f"job-records-format-{number}.json" for number in (1, 2, 3, 4, 5)),
+    *(f"job-records-format-{number}.json" for number in range(1, FORMAT + 1)),
     *(f"{version}/jobs/records.json" for version in versions_since("0.3.0")),
 ]
 
@@ -63,3 +64,9 @@ def test_stored_jobs_resume_with_their_secrets_and_progress(world):
     assert [each.env["TOKEN"] for each in world.alive("shop/web")] == [SECRET] * 3
     assert [(each.index, each.env["DAY"]) for each in world.alive("slow")] == [(1, "monday")]
     assert world.launches("array") == world.launches("child") == world.launches("removed") == []
+
+
+@pytest.mark.parametrize("number", range(1, FORMAT + 1))
+def test_fixture_has_the_format_that_its_name_says(number):
+    records = load(FIXTURES / f"job-records-format-{number}.json")["records"]
+    assert records["jobs/format"] == str(number)
