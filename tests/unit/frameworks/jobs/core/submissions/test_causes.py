@@ -5,8 +5,10 @@ import pytest
 from frameworks.jobs.client import Receipt
 from frameworks.jobs.client.submissions import _warnings
 from frameworks.jobs.core.api import proposals
+from master.api.operator.explain import explain_framework
 from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import GraceLimits
+from mesos_py.wait_reasons import findings_of, main_reason
 
 
 @pytest.mark.parametrize(("code", "expected"), [(1, "memory"), (0, "exit")])
@@ -75,3 +77,15 @@ def test_grace_warning_is_recognized_whatever_its_wording(world, monkeypatch):
 def test_grace_warning_of_a_released_master_is_recognized_by_its_text():
     receipt = Receipt(1, "j", _warnings({"warnings": ["kill_grace is capped", "other"]}))
     assert receipt.warnings_except("kill_grace") == ["other"]
+
+
+def test_master_marks_its_decision_about_a_waiting_job_whatever_its_wording(world, monkeypatch):
+    monkeypatch.setattr("master.allocator.scheduler.reasons.subject", lambda _: "reworded")
+    world.add_host(64)
+    for _ in range(2):
+        number = world.submit("run_s=500", cpus=64)
+        world.run_for(5)
+    (framework,) = (c := world.core.cluster).frameworks.values()
+    findings = findings_of([explain_framework(c, framework, world.now())])
+    assert main_reason(findings).startswith("reworded: ")
+    assert [e.need for e in findings if e.startswith("reworded")] == [world.get(number)["job"]]
