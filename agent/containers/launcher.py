@@ -135,11 +135,10 @@ class Launcher:
 
     def notify(self, container_id: str, name: str) -> None:
         """Send a signal to the program of a running container."""
+        container = self._containers.tracked.get(container_id)
         if container_id in self.supervisors:
             self.supervisors.send(container_id, NOTIFY, SIGNALS[name])
-        elif (
-            container := self._containers.tracked.get(container_id)
-        ) is not None and container.pid:
+        elif container is not None and container.pid:
             self.signals.notify(self._containers.target(container), SIGNALS[name])
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
