@@ -23,6 +23,8 @@ secret_env = ["PASSWORD"]
 """
 # The machines have no SSH server, so this `scp` only reports what to copy.
 _SCP = 'scp() { echo "scp $2 $3"; }; '
+# The masters probe ZooKeeper periodically, so their reports can lag.
+_DOCTOR = "for _ in $(seq 12); do mesos-py doctor && exit; sleep 5; done; false"
 
 
 def until(done):
@@ -52,7 +54,7 @@ class Guide:
             for host in hosts.split(", "):
                 count += command.startswith("mesos-py ")
                 if not host:
-                    self.admin(command)
+                    self.admin(_DOCTOR if command == "mesos-py doctor" else command)
                 elif host in self.machines:
                     self.machines[host].sh(command)
         return count
@@ -133,5 +135,4 @@ class Guide:
         self.admin("mesos-py --identity prod/alice job scale web 4 --wait")
         until(lambda: len(self.instances()) == 4)
         assert running < self.instances()
-        # The masters probe ZooKeeper periodically, so their reports can lag.
-        self.admin("for _ in $(seq 12); do mesos-py doctor && exit; sleep 5; done; false")
+        self.admin(_DOCTOR)
