@@ -64,9 +64,11 @@ def test_master_resource_accounting_stays_consistent_under_random_event_sequence
         _note(_played(_FIRST + number, _STEPS))
 
 
-def test_random_master_simulations_exercise_every_required_kind_of_event(lacking):
+def test_random_master_simulations_exercise_every_required_kind_of_event():
     if _met["histories"] < _HISTORIES:
-        lacking("all histories in one process")  # xdist workers split them
+        # Some parts ran in another process, or were not selected.
+        for number in range(_HISTORIES):
+            _note(_played(_FIRST + number, _STEPS))
     meant = histories.MEANT + (histories.RARE if _HISTORIES >= 100 else ())
     assert [what for what in meant if not _met[what]] == []
 

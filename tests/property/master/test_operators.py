@@ -15,6 +15,8 @@ import pytest
 from tests.property.master.model.campaign import PARTS, Campaign
 from tests.property.master.model.operators import OperatorRun
 
+pytestmark = pytest.mark.long
+
 _CAMPAIGN: Final = Campaign(OperatorRun, "MASTER_OPERATORS_HISTORY")
 # Events that the histories must cover to be meaningful.
 _MEANT: Final = (
@@ -25,13 +27,11 @@ _MEANT: Final = (
 )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("part", range(PARTS))
 def test_random_operator_requests_during_master_failovers_lose_no_state(part):
     _CAMPAIGN.play_part(part)
 
 
-def test_random_operator_simulations_exercise_every_required_kind_of_event(lacking):
-    if _CAMPAIGN.met["histories"] < _CAMPAIGN.histories:
-        lacking("all histories in one process")  # xdist workers split them
+def test_random_operator_simulations_exercise_every_required_kind_of_event():
+    _CAMPAIGN.play_rest()
     assert [what for what in _MEANT if not _CAMPAIGN.met[what]] == []

@@ -24,8 +24,9 @@ class Campaign:
     def __init__(self, kind: type[LeaderRun], variable: str) -> None:
         profile = settings()
         self.histories = max(profile.max_examples, ENOUGH)
-        # The situations that the histories reached. The key "histories" counts the histories.
+        # The situations that the histories reached.
         self.met: Counter[str] = Counter()
+        self._played: set[tuple[int, int]] = set()
         self._kind = kind
         self._variable = variable
         self._first = 0 if profile.derandomize else random.SystemRandom().randrange(10**9)
@@ -40,7 +41,14 @@ class Campaign:
         for number in range(part, self.histories, PARTS):
             self._play(self._first + number, STEPS)
 
+    def play_rest(self) -> None:
+        """Play the histories that no test has played in this process."""
+        for number in range(self.histories):
+            self._play(self._first + number, STEPS)
+
     def _play(self, seed: int, steps: int) -> None:
+        if (seed, steps) in self._played:
+            return
         numbers = histories.history(seed, steps)
         run = self._kind(seed)
         try:
@@ -52,4 +60,4 @@ class Campaign:
             raise AssertionError(f"{error}\n{again}\n{story}") from error
         self.met.update(run.counters)
         self.met.update(run.cluster.counters)
-        self.met["histories"] += 1
+        self._played.add((seed, steps))
