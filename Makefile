@@ -74,7 +74,7 @@ test: setup ## run lint, types, the in-process tests and a smoke test of each RE
 test-system: setup-for-tests ## run the other tests of CI; installs Debian packages, so it needs root
 	@tools/test.sh test-system $(PYTEST_ARGS)
 
-test-frozen: setup ## run only the tests of the frozen engines, such as MapReduce
+test-frozen: setup-with-spark ## run only the tests of the frozen engines, such as MapReduce
 	@tools/test.sh test-frozen $(PYTEST_ARGS)
 
 release-check: setup ## run all that CI omits, resuming this commit's last run; needs root and takes hours
@@ -127,7 +127,7 @@ test-compiled: compile ## run the master's property tests on the compiled module
 test-fast: setup ## run lint, types and the quick unit and compatibility tests
 	@tools/test.sh test-fast $(PYTEST_ARGS)
 
-coverage: setup ## measure which code the in-process tests run; writes htmlcov/
+coverage: setup-with-spark ## measure which code the in-process tests run; writes htmlcov/
 	@tools/test.sh coverage $(PYTEST_ARGS)
 
 chaos: setup-for-tests ## inject random faults into a cluster of network namespaces; MINUTES=30 SEED=7
@@ -137,13 +137,13 @@ fuzz: setup ## fuzz the HTTP/2 server with atheris; FUZZ_SECONDS=300
 	@tools/fuzz.sh $(FUZZ_SECONDS)
 
 .PHONY: mutants scheduler-mutants
-mutants: setup ## disable each authorization check in turn; ONLY=master/uploads selects some
+mutants: setup-with-spark ## disable each authorization check in turn; ONLY=master/uploads selects some
 	@$(BIN)/python -m tools.mutants $(ONLY)
 
 scheduler-mutants: setup ## break the allocator's rules in turn, for the sharing oracle to notice
 	@$(BIN)/python -m tools.mutants.scheduler $(ONLY)
 
-bench: setup ## run the benchmarks and save plots and JSON; NAME=launch selects one
+bench: setup-with-spark ## run the benchmarks and save plots and JSON; NAME=launch selects one
 	@$(BIN)/python -m bench $(NAME)
 
 clean: ## remove caches and build products
@@ -154,9 +154,12 @@ clean: ## remove caches and build products
 distclean: clean ## clean, and remove .venv
 	@rm -rf .venv
 
-.PHONY: setup-for-demo setup-for-tests setup-for-slurm setup-for-vm
+.PHONY: setup-with-spark setup-for-demo setup-for-tests setup-for-slurm setup-for-vm
 setup-for-demo:
 	@tools/setup.sh --for-demo
+
+setup-with-spark: ## also install PySpark, for running its tests or benchmarks by hand
+	@tools/setup.sh --with-spark
 
 setup-for-tests:
 	@tools/setup.sh --with-test-packages

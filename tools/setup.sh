@@ -5,6 +5,7 @@
 #
 #   tools/setup.sh                        what `make setup` runs
 #   tools/setup.sh --for-demo             only what `make demo` runs, without the development tools
+#   tools/setup.sh --with-spark           also PySpark, as do the following options
 #   tools/setup.sh --with-test-packages   also the Debian packages and clients of `make test-system`
 #   tools/setup.sh --with-vm-packages     also those that build and run the Debian 13 image
 #   tools/setup.sh --with-slurm-packages  also the database of the Slurm that `make test-slurm` starts
@@ -34,7 +35,7 @@ SERVICES=(docker-registry mariadb-server postgresql prometheus slurmdbd)
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86 qemu-utils)
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp
+readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_STAMP=.venv/.spark-stamp
 # The tests run unmodified Apache Mesos clients such as pymesos against the HTTP API. They use Debian's
 # Python, because pymesos needs http-parser, whose PyPI release does not build on current Python.
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
@@ -224,10 +225,19 @@ install_package() {
     "$VENV/bin/python" -m compileall -q -j 0 -x "$UNCOMPILED" "$VENV/lib" >/dev/null || true
 }
 
+# PySpark takes about as long to install as everything else, and `make test` does not need it.
+install_spark() {
+    local args=(--constraint constraints.txt --no-build-isolation pyspark)
+    ! up_to_date "$SPARK_STAMP" || return 0
+    say "installing PySpark into $VENV"
+    uv_install "${args[@]}" || pip_install "${args[@]}"
+    fingerprint >"$SPARK_STAMP"
+}
+
 # Many container images set PYTHONDONTWRITEBYTECODE, which makes every process recompile its imports:
 # a third of agent start-up time. Syntax errors are left for the linters to report.
 compile_sources() {
-    "$VENV/bin/python" -m compileall -q mesos_py master agent frameworks >/dev/null || true
+    "$VENV/bin/python" -m compileall -q -j 0 mesos_py master agent frameworks >/dev/null || true
 }
 
 main() {
@@ -235,10 +245,11 @@ main() {
     case "${1:-}" in
         '') ;;
         --for-demo) extra=mapreduce stamp=$DEMO_STAMP ;;
+        --with-spark) ;;
         --with-test-packages) packages=("${TEST_PACKAGES[@]}") ;;
         --with-vm-packages) packages=("${VM_PACKAGES[@]}") ;;
         --with-slurm-packages) packages=("${SLURM_PACKAGES[@]}") ;;
-        *) die "unknown argument: $1 (known: --for-demo, --with-test-packages, --with-vm-packages, --with-slurm-packages)" ;;
+        *) die "unknown argument: $1 (known: --for-demo, --with-spark, --with-test-packages, --with-vm-packages, --with-slurm-packages)" ;;
     esac
     # One set-up at a time in one working copy; the lock goes with the process.
     exec 9<"tools/setup.sh"
@@ -251,6 +262,7 @@ main() {
         say "ready after $((SECONDS - started)) s"
     fi
     compile_sources &
+    [[ ${1:-} != --with-* ]] || install_spark
     if [ "${#packages[@]}" -gt 0 ]; then
         install_test_packages "${packages[@]}"
         install_pymesos

@@ -166,6 +166,8 @@ run_test_fast() {
 
 run_test_system() {
     start make_step docs-check
+    # In a fresh clone, `make test` had no PySpark to check its callers against.
+    start make_step types
     start step versions tools/check_versions.sh --quick
     start suite unit -o tmp_path_retention_policy=failed tests/{unit,property,compat}
     make_step compile
