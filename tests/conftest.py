@@ -288,7 +288,7 @@ def _still_there(probes: dict[str, Callable[[], set[str]]], before: dict[str, se
 @pytest.fixture(autouse=True)
 def leak_check(request: pytest.FixtureRequest) -> Iterator[None]:
     probes = {"threads": _threads, "child processes": _children, "open files": _open_files}
-    if not {"unit", "property"} & set(request.path.parts):  # these start no daemons
+    if not request.node.nodeid.startswith(("tests/unit/", "tests/property/")):  # no daemons there
         base: Path = request.getfixturevalue("tmp_path_factory").getbasetemp()
         probes["stray processes"] = lambda: _strays(base)
     before = {what: probe() for what, probe in probes.items()}
