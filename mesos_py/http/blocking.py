@@ -49,6 +49,6 @@ def request(
 
 
 def describe(error: Exception) -> str:
-    """Return the reason for a failed request, in words that say what to fix."""
+    """Return a readable reason for a failed request."""
     plain = getattr(error, "strerror", None) or str(error) or type(error).__name__
     return tls_errors.explain(str(error)) or plain
