@@ -23,13 +23,13 @@ from master.simulator.replay.outcome import Outcome, Start
 from master.simulator.replay.scenario import multiple
 from master.simulator.replay.summary import summarize
 from master.simulator.replay.trace import TraceJob
-from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
+from mesos_py.model.task_units import MAX_SHORT_LIMIT_S
 from mesos_py.resources import Resources
 
 MAX_LOST: Final = 0.005
 MAX_SECONDS: Final = 180
 MAX_BURST_S: Final = 180
-# The target: pausing a user's tasks may increase that user's job turnaround time by at most this
+# The target: lending a user's CPUs may increase that user's job turnaround time by at most this
 # fraction.
 MAX_SLOWDOWN: Final = 0.02
 # The number of agents to use if a trace does not state the size of its cluster.
@@ -74,11 +74,11 @@ def run(quick: bool, trace: Path | None = None) -> Result:
 def _add_pausing(
     result: Result, jobs: Sequence[TraceJob], found: Mapping[str, Any], unpaused: Mapping[str, Any]
 ) -> None:
-    """Add rows that compare each user's turnaround time with and without pausing.
+    """Add rows that compare each user's turnaround time with and without loans.
 
-    Only users who run nothing but short jobs, or whose tasks were paused, are included.
+    Only users who run nothing but short jobs, or whose tasks lent their CPUs, are included.
     """
-    short = set(found["users"]) - {j.owner for j in jobs if j.limit_s > MAX_PAUSING_LIMIT_S}
+    short = set(found["users"]) - {j.owner for j in jobs if j.limit_s > MAX_SHORT_LIMIT_S}
     bursts_s, slowdowns = [0.0], [0.0]
     for name, user in found["users"].items():
         now_s, before_s = user["turnaround_mean_s"], unpaused["users"][name]["turnaround_mean_s"]
@@ -90,10 +90,10 @@ def _add_pausing(
             continue
         result.rows += [
             Row(f"turnaround of {name}", Spread.of([now_s / 60]), "min"),
-            Row("  without pausing", Spread.of([before_s / 60]), "min", floor=True),
+            Row("  without loans", Spread.of([before_s / 60]), "min", floor=True),
         ]
-    result.aim += f"; bursts under {MAX_BURST_S} s, paused work at most {MAX_SLOWDOWN:.0%} later"
-    result.reached += f"; bursts {max(bursts_s):.0f} s, paused work {max(slowdowns):.1%} later"
+    result.aim += f"; bursts under {MAX_BURST_S} s, lenders at most {MAX_SLOWDOWN:.0%} later"
+    result.reached += f"; bursts {max(bursts_s):.0f} s, lenders {max(slowdowns):.1%} later"
     result.met &= max(bursts_s) < MAX_BURST_S and max(slowdowns) <= MAX_SLOWDOWN
 
 

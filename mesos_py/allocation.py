@@ -15,7 +15,7 @@ The master calls it as follows:
   cancel revocations.
   The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
   for the beneficiary.
-- `pauses()` after each cycle, to pause and resume tasks.
+- `pauses()` after each cycle, to begin and end CPU loans.
 - `claim_gate(...)` for each transaction of a shared-state scheduler, between cycles.
 - `explain`, `standings`, `guarantees` and `waiting` for operator queries. These may be slow, but
   must not change state.
@@ -302,10 +302,11 @@ class Tenant:
         missing: The part of `resources` that consists of missing devices.
         unit: The task's gang, service and priority.
         ready: Whether an instance of a service is running and healthy. True for other tasks.
-        can_pause: Whether the task runs, allows pausing, and is on an agent that can pause it.
-        paused_s: The total length of the task's pauses that have ended. `until_s` includes them.
-        paused_since_s: When the current pause began, or None if the task is not paused.
-        resumes_s: When the agent ends the current pause at the latest.
+        can_pause: Whether the task may lend its CPUs now. This API calls a CPU loan a *pause*.
+        paused_s: The total length of the task's loans that have ended. `until_s` includes them.
+        paused_since_s: When the current loan began, or None if the task is not lending.
+        resumes_s: When the current loan ends at the latest.
+        recent_loans: The start and end of each loan that ended in the last hour, oldest first.
     """
 
     framework_id: str
@@ -326,6 +327,7 @@ class Tenant:
     paused_s: float = 0.0
     paused_since_s: float | None = None
     resumes_s: float = math.inf
+    recent_loans: tuple[tuple[float, float], ...] = ()
 
     @property
     def reusable(self) -> Resources:
@@ -383,9 +385,9 @@ class ClusterView(Protocol):
         return ()
 
     def paused(self) -> Sequence[Tenant]:
-        """Return the paused tasks of all agents. O(paused tasks).
+        """Return the lending tasks of all agents. O(lending tasks).
 
-        A paused task still counts as holding all of its resources. Its unreserved CPUs are also
+        A lending task still counts as holding all of its resources. Its unreserved CPUs are also
         part of `free` until other tasks use them.
         """
         return ()
@@ -393,7 +395,7 @@ class ClusterView(Protocol):
     def overdrawn(self, agent_id: str) -> int:
         """Return the amount of CPU by which an agent's tasks exceed the agent's total.
 
-        This happens when a paused task resumes while other tasks still use its CPUs.
+        This happens when a loan ends while other tasks still use its CPUs.
         """
         return 0
 
@@ -452,10 +454,10 @@ class Revocation:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """A decision to pause a task, to prolong its pause, or to resume it.
+    """A decision to begin, prolong or end the loan of a task's CPUs. The task runs on more slowly.
 
     Attributes:
-        until_s: When the agent must resume the task at the latest, or None to resume it now.
+        until_s: When the loan ends at the latest, or None to end it now.
     """
 
     framework_id: str
@@ -703,7 +705,7 @@ class Allocator(ABC):
         return []
 
     def pauses(self) -> list[Pause]:
-        """Return new decisions to pause tasks, extend pauses or resume tasks (default: none).
+        """Return new decisions to begin, prolong or end CPU loans (default: none).
 
         Return each decision only once. The master applies the decisions to its resource ledger
         immediately, and sends `Freed` for the affected agents.

@@ -82,7 +82,7 @@ class LinkEvents(Protocol):
     def reported_overdraft(self) -> bool:
         """Return whether the tasks reported in REGISTER held more CPUs than the agent has.
 
-        This happens while a paused task lends its CPUs to other tasks.
+        This happens while a task lends its CPUs to other tasks.
         """
         ...
 
@@ -314,7 +314,7 @@ class MasterLink:
             refused = first.refused
             is_clone = refused.code == AlreadyExists.code
             # A 0.3.0 master permanently refuses an agent whose tasks hold more CPUs than it has.
-            # Retry anyway: short tasks borrowed the extra CPUs from paused tasks, so the excess is
+            # Retry anyway: short tasks borrowed the extra CPUs from long tasks, so the excess is
             # temporary.
             final = refused.final and (
                 refused.shut_down or is_clone or not self._events.reported_overdraft()

@@ -152,9 +152,10 @@ def _watch(core: AgentCore, metrics: Metrics) -> None:
     )
     metrics.watch(
         "paused_tasks",
-        "Tasks that are paused to lend their CPUs",
-        lambda: sum(task.is_paused for task in state.tasks.values()),
+        "Tasks that are lending their CPUs",
+        lambda: sum(task.is_lending for task in state.tasks.values()),
     )
+    metrics.counter("pause_failures_total", "Always 0, because a CPU loan cannot fail")
     metrics.watch(
         "unacknowledged_tasks",
         "Tasks with unacknowledged status updates",

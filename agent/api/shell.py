@@ -16,7 +16,6 @@ from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
 from agent.containers.nested.manager import NestedContainers
-from agent.containers.pausing.pauser import Pauser
 from agent.containers.router import Containerizer, send_signal
 from agent.core.agent import AgentCore
 from agent.core.resources import devices
@@ -33,9 +32,7 @@ from agent.core.state.effects import (
     LaunchContainer,
     LinkVolumes,
     MasterShutdown,
-    PauseContainer,
     RefreshTemplates,
-    ResumeContainer,
     SendExecutor,
     SendMaster,
     Signal,
@@ -136,7 +133,6 @@ class Shell:
         self._handlers: dict[type[Any], Callable[[Any], object]] = {}
         self._nested: NestedContainers | None = None
         self._volumes: VolumeManager | None = None
-        self._pauser: Pauser | None = None
         self._templates: Templates | None = None
 
     def wire(
@@ -148,13 +144,10 @@ class Shell:
         prober: Prober,
         nested: NestedContainers | None = None,
         volumes: VolumeManager | None = None,
-        *,
-        pauser: Pauser | None = None,
     ) -> None:
         """Attach the components that carry out the core's effects. Call before any event arrives.
 
-        Nested containers require `nested`, persistent volumes require `volumes`, and pausing tasks
-        requires `pauser`.
+        Nested containers require `nested`, and persistent volumes require `volumes`.
         """
         self._launcher = launcher
         self._nested = nested
@@ -179,22 +172,12 @@ class Shell:
             MasterShutdown: lambda e: self._events.shut_down_by_master(e.reason, e.machine_down),
             Stop: lambda effect: self._events.must_exit(effect.reason, effect.requested),
         }
-        self._pauser = pauser
-        if pauser is not None:
-            self._handlers[PauseContainer] = self._handlers[ResumeContainer] = pauser.apply
-            self._handlers[KillContainer] = self._handlers[SignalContainer] = pauser.kill
 
     def use_templates(self, templates: Templates) -> None:
         """Enable the rendering of tasks' template files. Call this after `wire`."""
         self._templates = templates
         self._handlers[LaunchContainer] = lambda effect: templates.launch(effect.spec)
         self._handlers[RefreshTemplates] = templates.refresh
-
-    def start_pausing(self, *, supported: bool) -> None:
-        """Apply the task pauses from the checkpoint, and accept new pauses if `supported`."""
-        if self._pauser is not None:
-            self.core.state.can_pause = supported
-            self._pauser.start()
 
     def close(self) -> None:
         for timer in (self._timer, self._retry):
@@ -376,10 +359,6 @@ class Shell:
             "probe", self.core.on_probe_ended, container_id, kind, number, outcome, self._now()
         )
 
-    def pause_applied(self, container_id: str, number: int, error: str) -> None:
-        self._guarded("pause", self.core.on_pause_applied, container_id, number, error, self._now())
-        self._run_effects()
-
     def flush_container_events(self) -> None:
         self._run_effects()
 
@@ -454,14 +433,10 @@ class Shell:
     def _take_unblocked(self, error: CheckpointUnwritable) -> list[Effect]:
         """Return the effects that may run although the checkpoint cannot be written.
 
-        Task launches and pauses that were waiting for the checkpoint are reported as failed.
+        Task launches that were waiting for the checkpoint are reported as failed.
         """
         now, reason = self._now(), f"the checkpoint cannot be written: {error}"
         held = [each for each in self._held if not self.core.withdraw_launch(each, reason, now)]
-        for each in held:
-            if isinstance(each, PauseContainer):
-                self.core.on_pause_applied(each.container_id, each.number, reason, now)
-        held = [each for each in held if not isinstance(each, PauseContainer)]
         held += self.core.take_effects()
         self._held = [each for each in held if _needs_checkpoint(each)]
         return [each for each in held if not _needs_checkpoint(each)]
@@ -487,8 +462,6 @@ class Shell:
             return INTERNAL
 
     def _forget(self, effect: ForgetContainer) -> None:
-        if self._pauser is not None:
-            self._pauser.forget(effect.container_id)
         if self._templates is not None:
             self._templates.forget(effect.container_id)
         self._launcher.forget(effect.container_id)
@@ -543,10 +516,9 @@ def _needs_checkpoint(effect: Effect) -> bool:
 
     Kills do not wait, because they may free disk space. Status updates do not wait, because the
     warden or executor keeps the underlying event until it is checkpointed; at worst, a restarted
-    agent repeats the update. Resuming a task does not wait either; at worst, a restarted agent
-    pauses the task again until the pause expires.
+    agent repeats the update.
     """
     if isinstance(effect, SendMaster):
         return effect.call.type == agent_pb2.Call.UPDATE_OPERATION
-    urgent = Stop | MasterShutdown | KillContainer | SignalContainer | ResumeContainer
+    urgent = Stop | MasterShutdown | KillContainer | SignalContainer
     return not isinstance(effect, urgent | StopProbe | TaskEnded | RefreshTemplates)

@@ -18,8 +18,8 @@ from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
 from agent.containers.images.bundle import Bundle, bundle_ids
-from agent.containers.pausing.cgroup_freezer import find_freezer
 from agent.containers.recovery import pidfd_watcher
+from agent.containers.recovery.thawing import thaw_cgroup
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
 from agent.core.recovery import agent_record
@@ -122,7 +122,7 @@ async def _stop_warden(work_dir: Path) -> int:
 
 
 def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], set[str]]:
-    """Return (agent id, running containers, ids of possibly paused containers).
+    """Return (agent id, running containers, ids of containers that 0.4.0 may have frozen).
 
     All three come from the checkpoint, and are empty if the checkpoint is unreadable.
     """
@@ -148,7 +148,7 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], se
         found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
         if found is not None:
             leftovers[each.container_id] = found
-    paused = {task.executor.container_id for task in core.state.tasks.values() if task.pause}
+    paused = {task.executor.container_id for task in core.state.tasks.values() if task.loans}
     return own.info.id.value if own is not None else "", leftovers, paused
 
 
@@ -165,12 +165,12 @@ class _NoIds:
 async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess], paused: set[str]) -> int:
     """Kill containers and wait for them to exit.
 
-    Paused containers must also be thawed, because the cgroup v1 freezer delays SIGKILL.
+    Containers that 0.4.0 froze must be thawed, because the cgroup v1 freezer delays SIGKILL.
     """
-    freezers = {name: find_freezer(found.pid, name) for name, found in leftovers.items()}
+    thawed = {name for name, found in leftovers.items() if thaw_cgroup(name, found.pid)}
     empty = asyncio.Event()
     # Do not wait for a paused Docker container, which exits only when dockerd removes it later.
-    remaining = {name for name in leftovers if freezers[name] is not None or name not in paused}
+    remaining = {name for name in leftovers if name in thawed or name not in paused}
 
     def ended(container_id: str) -> None:
         remaining.discard(container_id)
@@ -181,8 +181,6 @@ async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess], paused:
     for container_id, found in leftovers.items():
         watched.add(container_id, found)
         watched.signal(container_id, SIGKILL)
-        if (freezer := freezers[container_id]) is not None:
-            await freezer.thaw()
     if remaining:
         await empty.wait()
     watched.close()

@@ -79,7 +79,6 @@ class Launcher:
         self.supervisors = containers.supervisors
         self.probes = containers.probes
         self.nested_processes = containers.nested_processes
-        self.leases = containers.leases
         self.signals = containers.signals
 
     async def start(self, saved: Sequence[SavedContainer] = ()) -> None:
@@ -94,11 +93,6 @@ class Launcher:
 
     def __len__(self) -> int:
         return len(self._containers.tracked)
-
-    @property
-    def holds_leases(self) -> bool:
-        """Whether the warden's version can resume paused containers if the agent dies."""
-        return self._warden.version >= protocol.LEASES_SINCE
 
     @property
     def isolator_runner(self) -> IsolatorRunner:

@@ -33,7 +33,7 @@ from agent.core.tasks import (
     executors,
     launch,
     launch_waits,
-    pauses,
+    loans,
     returns,
 )
 from mesos_py.base.clock import Now
@@ -53,7 +53,7 @@ _TASK_TIMERS = {
     "kill end": executors.on_kill_ignored,
 }
 # Timers that still fire while the checkpoint is unwritable.
-_URGENT = frozenset({"force", "completion", "pause", *_TASK_TIMERS})
+_URGENT = frozenset({"force", "completion", "loan", *_TASK_TIMERS})
 
 
 class AgentCore:
@@ -106,8 +106,8 @@ class AgentCore:
                 command_tasks.on_deadline(s, executor, now)
             elif kind in _TASK_TIMERS:
                 _TASK_TIMERS[kind](s, executor, task_ids[0], now)
-            elif kind == "pause":
-                pauses.review(s, executor, now)
+            elif kind == "loan":
+                loans.review(s, executor, now)
             elif kind == "devices":
                 devices.on_timeout(s, executor, now)
             elif kind == "wait":
@@ -226,7 +226,7 @@ class AgentCore:
         elif kind == agent_pb2.Event.KILL_TASK:
             self._kill(event.kill_task, now)
         elif kind == agent_pb2.Event.PAUSE_TASK:
-            pauses.on_order(s, event.pause_task, now)
+            loans.on_order(s, event.pause_task, now)
         elif kind == agent_pb2.Event.EXECUTOR_MESSAGE:
             message = event.executor_message
             executors.message(
@@ -418,13 +418,6 @@ class AgentCore:
 
     def on_kill_requested(self, container_id: str, signal: Signal, now: Now) -> None:
         container_events.kill_requested(self.state, container_id, signal, now)
-
-    def on_pause_applied(self, container_id: str, number: int, error: str, now: Now) -> None:
-        """Handle the result of a PauseContainer or ResumeContainer effect.
-
-        Only a pause can fail.
-        """
-        pauses.applied(self.state, container_id, number, error, now)
 
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now

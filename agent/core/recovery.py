@@ -18,7 +18,6 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import TaskKey, sum_of
 from agent.core.state.history import record_completion, record_status
 from agent.core.state.journal import Kind, RecordKey
-from agent.core.state.pause_state import Pause
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -30,10 +29,11 @@ from agent.core.state.records import (
     owned_by,
     role_of,
 )
-from agent.core.tasks import check_schedule, completion_deadline, pauses, time_limits
+from agent.core.tasks import check_schedule, completion_deadline, loans, time_limits
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
+from mesos_py.model.loans import Loans
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import with_reserved, with_volumes_as
@@ -311,7 +311,7 @@ class _Restorer:
             if digest := saved.status.container_status.image_digest:
                 executor.image_digest = digest
         task.kill = saved.kill if saved.HasField("kill") else None
-        task.pause = Pause.from_record(saved.pause) if saved.HasField("pause") else None
+        task.loans = _loans_of(saved.pause) if saved.HasField("pause") else None
         if saved.HasField("kill_reason"):
             task.kill_cause = KillCause(saved.kill_reason, saved.kill_message)
         self.s.tasks[key] = task
@@ -430,10 +430,16 @@ class _Restorer:
                 completion_deadline.watch(s, task, task.launched.monotonic_s, now)
             elif not executor.custom:
                 ran_s = now.monotonic_s - task.launched.monotonic_s
-                if task.pause is not None:
-                    ran_s -= task.pause.ended_s + task.pause.current_s(now.monotonic_s)
-                time_limits.watch(s, task, ran_s, now)
-            pauses.recover(s, task, now)
+                loans.review(s, executor, now)
+                loans.compensate(s, task)
+                time_limits.watch(s, task, ran_s - loans.extension_s(task), now)
+
+
+def _loans_of(saved: checkpoint_pb2.Pause) -> Loans:
+    found = Loans(saved.ended_seconds)
+    if saved.HasField("since_monotonic"):
+        found.begin(saved.since_monotonic, saved.until_monotonic, saved.message)
+    return found
 
 
 def _wait_for(s: AgentState, executor: Executor, now: Now) -> None:
@@ -532,7 +538,7 @@ def require_compatible(
         used = used + with_volumes_as(offered, container.resources)
     short = offered.shortfalls(used)
     if _cpus(new) >= _cpus(old):
-        # Ignore a CPU shortfall unless the agent's CPUs were reduced. Paused tasks lend their CPUs
+        # Ignore a CPU shortfall unless the agent's CPUs were reduced. Tasks can lend their CPUs
         # to other tasks, so tasks can hold more than the total.
         short = [each for each in short if each[0] != "cpus"]
     if short:

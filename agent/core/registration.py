@@ -11,7 +11,7 @@ from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Stop, TaskKey
 from agent.core.state.records import role_of, task_message
-from agent.core.tasks import pauses
+from agent.core.tasks import loans
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
@@ -30,7 +30,7 @@ CAPABILITIES: Final = (
 def register_call(s: AgentState, version: str, protocol_version: int) -> agent_pb2.Call:
     """Build a REGISTER call with all the state that a newly elected master needs."""
     s.devices.reported = devices.report(s)
-    pauses.registering(s)
+    s.reported_overdraft = any(task.loans for task in s.tasks.values()) and loans.debt(s) > 0
     register = agent_pb2.Call.Register(
         agent_info=s.info,
         tasks=[
@@ -55,7 +55,8 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         operations=s.operations,
         not_done=s.operations.dropped(),
         devices=s.devices.reported,
-        can_pause=s.can_pause,
+        can_pause=True,
+        slows_lenders=True,
         can_signal=True,
     )
     register.tasks.extend(_absent_tasks(s))
@@ -154,7 +155,8 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
         s.devices.reported = None
     has_limit = event.HasField("max_kill_grace_seconds")
     s.max_grace_s = event.max_kill_grace_seconds if has_limit else math.inf
-    pauses.registered(s, now, accepted=event.accepts_pauses)
+    if not event.accepts_pauses:
+        loans.end_all(s, now)
     s.updates.resume(now)
     s.operations.resume(now)
 

@@ -16,7 +16,7 @@ from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.daemon.wiring import Components
 from agent.flags import AgentFlags
-from agent.governor.cpu import ServicePrecedence
+from agent.governor.cpu import CpuWeights
 from agent.governor.loop import Governor
 from agent.health.monitor import Host
 from agent.health.processes import ProcessChecks
@@ -70,13 +70,12 @@ def monitor_health(
 
 def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
     """Start the loop that divides CPU time and process IDs among containers with cgroups."""
-    flags, precedence = base.flags, None
+    flags = base.flags
     if "cgroups" not in flags.isolation and parts.docker is None:
         return
-    if flags.cgroups_service_precedence:
-        offered = base.resources.plain.scalar("cpus")
-        precedence = ServicePrecedence(usable_capacity(flags).cpus, offered)
-    governor = Governor(parts.core.state, parts.shell, precedence, flags.cgroups_pids_limit)
+    usable, offered = usable_capacity(flags).cpus, base.resources.plain.scalar("cpus")
+    weights = CpuWeights(usable, offered, favours_services=flags.cgroups_service_precedence)
+    governor = Governor(parts.core.state, parts.shell, weights, flags.cgroups_pids_limit)
     governor.count(base.metrics)
     tasks.run_essential("governor", governor.run())
 

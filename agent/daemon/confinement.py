@@ -84,7 +84,7 @@ def committed(records: list[Record]) -> dict[str, int]:
             elif each.kind is Kind.RESERVED:
                 reserved += checkpoint_pb2.Reserved.FromString(data).resources
     held = _amounts([*running, *reserved])
-    # The sum counts resources twice if a task uses a reservation or borrows a paused task's CPUs,
+    # The sum counts resources twice if a task uses a reservation or borrows another task's CPUs,
     # so cap it at the agent's previous total.
     own = agent_record(records)
     return held if own is None else held & _amounts(own.info.resources)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import os
@@ -27,9 +28,8 @@ from agent.containers.images.bundle import bundle_ids
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
-from agent.containers.pausing.pauser import Pauser
-from agent.containers.pausing.routing import Freezers
 from agent.containers.probe_routing import create_prober
+from agent.containers.recovery import thawing
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
@@ -122,8 +122,7 @@ async def wire(
     prober = create_prober(stack, core, shell, launcher, docker)
     nested = _nested_containers(flags, shell, launcher, docker)
     router = _router(base, launcher, docker)
-    pauser = _pauser(stack, base, shell, launcher, docker, router)
-    shell.wire(link, router, executors, files, prober, nested, volumes, pauser=pauser)
+    shell.wire(link, router, executors, files, prober, nested, volumes)
     shell.use_templates(_templates(stack, shell, router))
 
     docker_saved, others = containerizers.split(
@@ -143,7 +142,7 @@ async def wire(
         launcher.images.link_sockets(executor_server.endpoint)
     if docker is not None and recovered.agent_id:
         docker.recover(recovered.agent_id, docker_saved)
-    shell.start_pausing(supported=launcher.holds_leases)
+    await _thaw(core, docker)
     shell.accept_executors()
     http.executors.open(executors)
 
@@ -262,18 +261,12 @@ def _router(base: Foundation, launcher: Launcher, docker: DockerLauncher | None)
     return Router(launcher, docker, credentials.add_to)
 
 
-def _pauser(
-    stack: contextlib.AsyncExitStack,
-    base: Foundation,
-    shell: Shell,
-    launcher: Launcher,
-    docker: DockerLauncher | None,
-    router: Router,
-) -> Pauser:
-    freezers = Freezers(shell.core.state, docker)
-    pauser = Pauser(freezers.find, launcher.leases, router, shell, base.metrics)
-    stack.push_async_callback(pauser.close)
-    return pauser
+async def _thaw(core: AgentCore, docker: DockerLauncher | None) -> None:
+    for executor in [task.executor for task in core.state.tasks.values() if task.loans]:
+        if docker is not None and executor.container_id in docker:
+            docker.thaw(executor.container_id)
+        else:
+            await asyncio.to_thread(thawing.thaw, executor)
 
 
 def _templates(stack: contextlib.AsyncExitStack, shell: Shell, router: Router) -> Templates:

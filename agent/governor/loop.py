@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import Final
 
 from agent.containers.events import ContainerEvents
 from agent.core.state.agent_state import AgentState
-from agent.governor.cpu import ServicePrecedence
+from agent.core.tasks import loans
+from agent.governor.cpu import CpuWeights
 from agent.governor.members import Member, member_of
 from agent.governor.pids import ProcessShares, lift
 from agent.isolation.base import Limitation
@@ -33,12 +35,12 @@ class Governor:
         self,
         state: AgentState,
         events: ContainerEvents,
-        precedence: ServicePrecedence | None,
+        weights: CpuWeights,
         pids_limit: int,
     ) -> None:
         self._state = state
         self._events = events
-        self._precedence = precedence
+        self._weights = weights
         self._pids_limit = pids_limit
         self._processes = ProcessShares()
         own = own_groups(SELF_CGROUP.read_text())
@@ -52,7 +54,7 @@ class Governor:
         metrics.watch(
             "containers_with_cpu_precedence",
             "Services that now have precedence on the CPU",
-            lambda: len(self._precedence or ()),
+            lambda: len(self._weights),
         )
         metrics.watch(
             "containers_short_of_pids",
@@ -88,18 +90,20 @@ class Governor:
                 self._members[key] = known.get(key) or member_of(
                     executor, self._state.agent_id, self._pids_limit, self._mounts
                 )
-        return list(self._members.values())
+        ceded = loans.ceded(self._state)
+        return [
+            replace(each, ceded=ceded[each.container_id]) if each.container_id in ceded else each
+            for each in self._members.values()
+        ]
 
     def _recover(self, members: list[Member]) -> None:
         """Undo the process limits and CPU settings that a crashed agent may have left."""
         for each in members:
             lift(each)
-        if self._precedence is not None:
-            self._precedence.recover(members)
+        self._weights.recover(members)
 
     def _adjust(self, members: list[Member]) -> dict[str, Limitation]:
-        if self._precedence is not None:
-            self._precedence.adjust(members, time.monotonic())
+        self._weights.adjust(members, time.monotonic())
         try:
             return self._processes.adjust(members)
         except OSError as error:

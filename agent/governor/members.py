@@ -16,7 +16,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 @dataclass(frozen=True)
 class Member:
-    """A snapshot of a running container. `pids_limit` is its configured process limit, or 0."""
+    """A snapshot of a running container.
+
+    Attributes:
+        pids_limit: The configured process limit, or 0.
+        has_lent: Whether the container's task has ever lent its CPUs.
+        ceded: The part of `milli_cpus` that the container does without because of a CPU loan.
+    """
 
     container_id: str
     agent_id: str
@@ -27,6 +33,12 @@ class Member:
     pids_limit: int
     mounts: Mapping[str, Mount]
     _cgroups: dict[str, list[Group]] = field(default_factory=dict)
+    has_lent: bool = False
+    ceded: int = 0
+
+    @property
+    def kept_cpus(self) -> int:
+        return self.milli_cpus - self.ceded
 
     def cgroups(self, controller: str) -> list[Group]:
         """Return the container's cgroup and its ancestors, or [] if it has none. Blocks."""
@@ -68,6 +80,7 @@ def member_of(
         is_service=any(map(is_service, infos)),
         pids_limit=pids_limit,
         mounts=mounts,
+        has_lent=any(each.loans for each in tasks),
     )
 
 

@@ -1,4 +1,4 @@
-"""Finding, stopping and continuing the processes of a container that has no cgroup.
+"""Finding and signalling the processes of a container that has no cgroup.
 
 A process belongs to a container if it is in the container's session, carries the id of the
 container or of a nested one in its environment, or descends from such a process.
@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
@@ -132,17 +131,6 @@ class ProcessTable:
         return marked == container_id or (nested and marked.startswith(f"{container_id}.."))
 
 
-def first_generation(main: int, ticks: int) -> list[Process]:
-    """Return a list with a container's main process.
-
-    If the main process is the relay that copies the task's output, return its children instead.
-    """
-    process = _process(main)
-    if process is None or process.ticks != ticks:
-        return []
-    return children_of([process]) if is_relay(main) else [process]
-
-
 def children_of(parents: Iterable[Process]) -> list[Process]:
     """Return the children of some processes, without reading all processes of the host.
 
@@ -190,12 +178,3 @@ def send(process: Process, number: int) -> None:
     if _exists(process):
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, number)
-
-
-def continue_all(found: Iterable[list[Process]]) -> None:
-    """Send SIGCONT to children before their parents, so that no parent finds a stopped child."""
-    for generation in reversed(list(found)):
-        for process in generation:
-            # If permission is denied, SIGSTOP was denied too, so the process is still running.
-            with contextlib.suppress(PermissionError):
-                send(process, signal.SIGCONT)

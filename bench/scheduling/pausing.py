@@ -1,4 +1,4 @@
-"""Benchmark of pausing: how soon a short command starts on a cluster full of long tasks."""
+"""Benchmark of CPU loans: how soon a short command starts on a cluster full of long tasks."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ MAX_START_S: Final = 3.0
 AGE_S: Final = 600
 RUNS: Final = 9
 _SHORT: Final = ("--user", "bob", "--time-limit", "1m")
-# The delay between commands. It lets the paused task resume, so that every command has to pause a
-# task.
+# The delay between commands. It lets each loan end, so that every command needs a new loan.
 _GAP_S: Final = 3.0
 
 

@@ -209,7 +209,7 @@ class Explainer:
             return "; ".join(filter(None, (text, booking_reason(charged, contender))))
         if code == "held":
             kept = (each for each in headroom.calendar.on(agent.agent_id) if each.kept)
-            return booking_reason(kept, contender) or "the free CPUs belong to paused tasks"
+            return booking_reason(kept, contender) or "the free CPUs belong to lending tasks"
         if code == "booked":
             return windows.describe(headroom.in_the_way(contender, agent, "long"), self.now_s)
         if code == "short-only":

@@ -83,7 +83,7 @@ class Headroom:
             allowed for them when it made the ready bookings.
         may_claim: Tests whether the current transaction may use a booking.
         claim_ends_s: When the tasks of the current transaction reach their time limit.
-        holds: The resources withheld for paused tasks, advance reservations, maintenance and GPUs.
+        holds: The resources withheld for lending tasks, advance reservations, maintenance and GPUs.
     """
 
     now_s = -math.inf
@@ -102,7 +102,7 @@ class Headroom:
         self.unready: Sequence[Booking] = ()
         self.may_claim: IsOpen = _is_never_open
         self.claim_ends_s = math.inf
-        # The CPUs that appear free but belong to paused tasks. They are counted only if some role
+        # The CPUs that appear free but belong to lending tasks. They are counted only if some role
         # has a guarantee.
         self._on_loan = 0
         self._free_totals = FreeTotals()
@@ -172,7 +172,7 @@ class Headroom:
             if (agent := self._agents.get(agent_id)) and self._pool(agent) == SHARED:
                 self._on_loan += min(cpus, self._view.free(agent_id).scalars.get("cpus", 0))
         if self._on_loan:
-            # Paused tasks will resume, so their CPUs cannot be counted on to meet a guarantee.
+            # Lenders will take their CPUs back, so the CPUs cannot meet a guarantee.
             self.quota.add_free("cpus", -self._on_loan)
         if calendar:
             self.calendar = calendar.copy()
@@ -208,10 +208,10 @@ class Headroom:
             self.quota.charge(pair[1], scaled(amounts, sign), self._pool(agent))
 
     def lend(self, agent: AgentRow, cpus: int) -> None:
-        """Count CPUs borrowed from paused tasks as free in the quota accounting.
+        """Count CPUs borrowed from lending tasks as free in the quota accounting.
 
-        A negative `cpus` undoes the loan. The CPUs also stay charged to the paused task's role, so
-        that the role's limit cannot keep the task from resuming.
+        A negative `cpus` undoes the loan. The CPUs also stay charged to the lending task's role, so
+        that the role's limit cannot keep the loan from ending.
         """
         if self.quota and self._pool(agent) == SHARED:
             self.quota.add_free("cpus", cpus)
@@ -250,7 +250,7 @@ class Headroom:
     def tolerance(self, deficit: Quantities) -> Quantities:
         """Return how much a ready booking may take of the resources kept free for guarantees.
 
-        The result is `deficit` plus the idle CPUs of paused tasks. The scheduling pass already
+        The result is `deficit` plus the idle CPUs of lending tasks. The scheduling pass already
         allowed for those CPUs when it made the booking.
         """
         if not self._on_loan:

@@ -1,6 +1,6 @@
 """Compute which free resources of an agent are withheld for reasons other than bookings.
 
-These *holds* cover the CPUs of paused tasks, the resources of advance reservations and maintenance,
+These *holds* cover lent CPUs, the resources of advance reservations and maintenance,
 and the CPUs and memory set aside for free GPUs.
 """
 
@@ -16,13 +16,13 @@ from mesos_py.allocation import AgentRow, ClusterView, Tenant, Window
 from mesos_py.resources.gpu_surplus import kept_for_gpus
 
 
-def paused_tasks(view: ClusterView) -> Sequence[Tenant]:
+def lending_tasks(view: ClusterView) -> Sequence[Tenant]:
     # A `ClusterView` written for an older mesos-py release may lack `paused`.
     return view.paused() if hasattr(view, "paused") else ()
 
 
 def latest_end_s(task: Tenant) -> float:
-    """Return when a task reaches its time limit, assuming the longest possible pause."""
+    """Return when a task reaches its time limit, assuming the longest possible loan."""
     if task.paused_since_s is None:
         return task.until_s
     return task.until_s + task.resumes_s - task.paused_since_s
@@ -36,18 +36,18 @@ def kept_from_cpu_work(contender: Contender, agent: AgentRow, free_gpus: int) ->
 
 
 class Holds:
-    """The free resources withheld for paused tasks, advance reservations, maintenance and GPUs.
+    """The free resources withheld for lending tasks, advance reservations, maintenance and GPUs.
 
     An instance is valid for one allocation cycle or transaction.
 
     Attributes:
-        lent: The CPUs of paused tasks, by agent ID. The master's ledger counts these CPUs as free.
+        lent: The CPUs of lending tasks, by agent ID. The master's ledger counts these CPUs as free.
     """
 
     def __init__(self, view: ClusterView) -> None:
         self._view = view
         self.lent: dict[str, int] = {}
-        for task in paused_tasks(view):
+        for task in lending_tasks(view):
             add(self.lent, {task.agent_id: task.resources.scalars.get("cpus", 0)})
         # The resource usage of each agent that has advance reservations or maintenance: tasks,
         # offers, and the allocations recorded by `take`.

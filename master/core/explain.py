@@ -163,7 +163,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     agent = c.agents.get(task.agent_id)
     where = agent.info.hostname if agent is not None else task.agent_id
     found = [f"task {task.task_id!r} is {short_name(task.state)} on {where}"]
-    found += pause_findings(task)
+    found += loan_findings(task)
     if task.statuses:
         latest = task.statuses[-1]
         if latest.HasField("healthy"):
@@ -176,12 +176,11 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     return found + task_connection_findings(c, framework, task)
 
 
-def pause_findings(task: Task) -> list[str]:
-    """Explain why a task is paused, or return [] if it is not."""
-    if task.pause is None or not task.is_paused:
+def loan_findings(task: Task) -> list[str]:
+    """Explain why a task is slowed, or return [] if it is not lending its CPUs."""
+    if task.loans is None or not task.is_lending:
         return []
-    why = f": {task.pause.message}" if task.pause.message else ""
-    return [f"it is paused and keeps its memory{why}"]
+    return [f"it runs more slowly while it lends its CPUs {task.loans.message}".rstrip()]
 
 
 def task_connection_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:

@@ -13,7 +13,7 @@ def check(c: Cluster) -> None:
     _check_offers(c)
     _check_tasks(c)
     _check_holders(c)
-    _check_pauses(c)
+    _check_loans(c)
     for link, framework_id in c.framework_of_link.items():
         _require(c.frameworks[framework_id].link == link, "framework link", framework_id)
     count = sum(framework.connected for framework in c.frameworks.values())
@@ -151,18 +151,18 @@ def _check_tasks(c: Cluster) -> None:
             _require(known, "agent's executor", executor_id)
 
 
-def _check_pauses(c: Cluster) -> None:
-    """Check that a task lends CPUs if and only if it is paused.
+def _check_loans(c: Cluster) -> None:
+    """Check that the ledger and the tasks agree on which tasks lend their CPUs.
 
-    Each paused task must also have an expiry timer, and must have no pending kill.
+    Each lending task must also have an expiry timer, and must have no pending kill.
     """
     lenders = {(each, holder) for each, loans in c.ledger.loans().items() for holder in loans}
     tasks = [task for each in c.frameworks.values() for task in each.tasks.values()]
-    paused = [task for task in tasks if task.is_paused]
-    _require(lenders == {(task.agent_id, task.holder) for task in paused}, "loans", str(lenders))
-    for task in paused:
-        has_lease = ("pause", f"{task.framework_id}/{task.task_id}") in c.timers
-        _require(has_lease and not task.kill_pending, "paused task", task.task_id)
+    lending = [task for task in tasks if task.is_lending]
+    _require(lenders == {(task.agent_id, task.holder) for task in lending}, "loans", str(lenders))
+    for task in lending:
+        has_timer = ("loan", f"{task.framework_id}/{task.task_id}") in c.timers
+        _require(has_timer and not task.kill_pending, "lending task", task.task_id)
     for offer in c.offers.values():
         lends = "cpus" in offer.resources.scalars and c.ledger.overdrawn(offer.agent_id)
         _require(not lends, "CPUs on offer from an overdrawn agent", offer.offer_id)

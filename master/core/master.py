@@ -41,9 +41,9 @@ from master.core.frameworks import (
 )
 from master.core.offers import (
     inverse_offers,
+    loans,
     offer_lifecycle,
     operation_status,
-    pauses,
     resource_operations,
     revocation,
 )
@@ -180,7 +180,7 @@ class Master:
             case agent_pb2.Call.UPDATE_DEVICES:
                 devices.on_update(c, agent, call.update_devices.devices, now)
             case agent_pb2.Call.UPDATE_PAUSE:
-                pauses.on_update(c, agent, call.update_pause, now)
+                pass  # An agent of 0.4.0 confirms that it has thawed a task.
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:
@@ -260,7 +260,7 @@ class Master:
 
     def kill_task(self, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
         """Ask the agent to kill a non-terminal task."""
-        pauses.resume(self.cluster, task, now)
+        loans.recall(self.cluster, task, now)
         kills.send_kill(self.cluster, task, policy)
 
     # --- Time ------------------------------------------------------------------------------------
@@ -410,7 +410,7 @@ class Master:
         if c.plans.allocator is not None:
             plans.update_pause(c, now)
         revocation.apply_plans(c, now)
-        pauses.apply_plans(c, now)
+        loans.apply_plans(c, now)
         self._log_failures()
         took = seconds_of() - started if seconds_of is not None else 0.0
         c.counters["allocation_cycles"] += 1
@@ -437,7 +437,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "offer": offer_lifecycle.expire,
     "silent": offer_lifecycle.pause_expired,
     "revoke": revocation.on_deadline,
-    "pause": pauses.on_timer,
+    "loan": loans.on_timer,
     "leftovers": leftovers.review,
     "calendar": reservations.review,
     "usage": past_usage.sample,

@@ -135,7 +135,7 @@ def usage(
     )
     db.create_function("lost_work", 1, _lost_work, deterministic=True)
     db.create_function("paused_part", 2, _paused_part, deterministic=True)
-    # Parsing `details` is slow, so do it only for killed or paused tasks.
+    # Parsing `details` is slow, so do it only for killed or lending tasks.
     columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
         CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
         CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)

@@ -96,7 +96,7 @@ class Encoder:
     ) -> Row:
         """Build a task's history row. A task that still holds resources is ended at `now_s`.
 
-        `monotonic_s` is `now_s` on the monotonic clock. It is needed only for a paused task.
+        `monotonic_s` is `now_s` on the monotonic clock. It is needed only for a lending task.
         """
         extras, launched_s, statuses = task.extras, task.launched_wall_s, task.statuses.raw
         user = None if extras is None else extras.user
@@ -110,8 +110,8 @@ class Encoder:
             details += _STATUS.of(raw)
         if extras is not None:
             details += extras.SerializeToString()
-        if task.pause is not None:
-            pause = pb.TaskPause(total_seconds=task.pause.total_s(monotonic_s))
+        if task.loans is not None:
+            pause = pb.TaskPause(total_seconds=task.loans.total_s(monotonic_s))
             details += pb.Task(pause=pause).SerializeToString()
         if task.executor_id is not None:
             details += pb.Task(

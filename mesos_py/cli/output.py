@@ -38,7 +38,7 @@ _STATE_STYLES: Final = {
     "UNREACHABLE": "red",
     "KILLED": "yellow",
     "KILLING": "yellow",
-    "PAUSED": "yellow",
+    "LENDING": "yellow",
     "healthy": "green",
     "unhealthy": "red",
     "connected": "green",

@@ -34,7 +34,7 @@ def free(agent: pb.Response.GetAgents.Agent) -> Json:
     ):
         taken = res.Resources.from_proto(name, part)
         if (overdrawn := taken.scalars.get("cpus", 0) - left.scalars.get("cpus", 0)) > 0:
-            # CPUs can be oversubscribed if a paused task resumes while its CPUs are still lent out.
+            # CPUs can be oversubscribed if a loan ends while its CPUs are still in use.
             # Count that as no free CPUs.
             taken = taken - res.Resources({"cpus": overdrawn})
         if not left.contains(taken):

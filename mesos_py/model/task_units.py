@@ -27,12 +27,9 @@ LABELS: Final = (
     PRIORITY_LABEL,
     PAUSABLE_LABEL,
 )
-# The longest time limit of a short task. The master may pause other tasks to run a short task. The
-# value is ten minutes plus the default grace period, which `run` and jobs add to the time limit.
-MAX_PAUSING_LIMIT_S: Final = 610.0
-# The longest time for which one request from the master can pause a task. Agents enforce this limit
-# too.
-MAX_LEASE_S: Final = 3600.0
+# The longest time limit of a short task, which may borrow the CPUs of other tasks. The value is ten
+# minutes plus the default grace period, which `run` and jobs add to the time limit.
+MAX_SHORT_LIMIT_S: Final = 610.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
@@ -48,8 +45,8 @@ class UnitLabels(NamedTuple):
         min_ready: The number of ready instances that the service keeps when batch work preempts it.
             At least one instance is always kept.
         priority: The rank among the user's own work, highest first.
-        pausable: Whether the master may pause the task to lend its CPUs to short work. A gang is
-            paused whole, and only if all members allow it. Services are never paused.
+        pausable: Whether the master may slow the task to lend its CPUs to short work. A gang lends
+            only if all members allow it. Services and tasks with devices never lend.
     """
 
     need: str = ""
@@ -67,8 +64,8 @@ class UnitLabels(NamedTuple):
 
 
 def is_short(limit_s: float | None) -> bool:
-    """Return whether a task's time limit is short enough for other tasks to be paused for it."""
-    return limit_s is not None and limit_s <= MAX_PAUSING_LIMIT_S
+    """Return whether a task's time limit is short enough to borrow the CPUs of other tasks."""
+    return limit_s is not None and limit_s <= MAX_SHORT_LIMIT_S
 
 
 def check_priority(field: str, value: object) -> int:

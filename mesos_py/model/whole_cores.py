@@ -11,7 +11,7 @@ YES: Final = frozenset({"true", "1", "yes"})
 
 
 def has_whole_cores(labels: Labels) -> bool:
-    """Return whether a task asks for exclusive cores, which cannot be lent while it is paused."""
+    """Return whether a task asks for exclusive cores, which cannot be lent."""
     return any(
         label.key == WHOLE_CORES_LABEL and label.value.strip().lower() in YES
         for label in labels.labels

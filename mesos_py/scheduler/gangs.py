@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from mesos_py.builders.secrets import secret_volume
 from mesos_py.errors import InvalidValue
+from mesos_py.model.task_devices import has_devices
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import ContainerInfo, Environment, TaskInfo
 
@@ -17,8 +18,6 @@ PEERS_FILE: Final = "mesos-py-peers"
 # transaction.
 MAX_INLINE_PEERS: Final = 256
 MAX_TOTAL_PEER_BYTES: Final = 16 * 1024 * 1024
-
-_NOT_DEVICES: Final = frozenset({"cpus", "mem", "disk"})
 
 
 class Member(NamedTuple):
@@ -92,7 +91,7 @@ class GangLayout:
         agent_id = self._members[rank].agent_id
         # If members have devices such as GPUs, treat each member as alone on its host. Programs use
         # LOCAL_RANK as a device index, and each member's devices are numbered from 0.
-        alone = not _NOT_DEVICES.issuperset(self._each.scalars)
+        alone = has_devices(self._each)
         return {
             "MASTER_ADDR": self._members[0].host,
             "MASTER_PORT": self._leader_port,

@@ -53,7 +53,7 @@ class BookedCluster:
         self._long: dict[str, dict[str, int]] = {}
         self._on_agent: dict[str, dict[tuple[str, str], dict[str, int]]] = {}
         # `_ever_lent` has the agents on which a task was ever paused. `_borrowed` has the CPUs that
-        # were granted beyond each agent's total, by borrowing from paused tasks.
+        # were granted beyond each agent's total, by borrowing from lending tasks.
         self._ever_lent: set[str] = set()
         self._borrowed: dict[str, int] = {}
         # Revocable tasks and offers by agent. Revocation tests maintain these themselves.
@@ -61,7 +61,7 @@ class BookedCluster:
         self.offers: dict[str, list[Tenant]] = {}
 
     def free(self, agent_id: str) -> Resources:
-        """Return the agent's ungranted resources, plus the CPUs of its paused tasks."""
+        """Return the agent's ungranted resources, plus the CPUs of its lending tasks."""
         free = self._free.get(agent_id, EMPTY)
         if agent_id not in self._ever_lent:
             return free
@@ -118,7 +118,7 @@ class BookedCluster:
         ]
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return the amount of borrowed CPU that exceeds the CPUs of the agent's paused tasks."""
+        """Return the amount of borrowed CPU that exceeds the CPUs of the agent's lending tasks."""
         if not self._borrowed.get(agent_id):
             return 0
         paused = (each for each in self.tenants(agent_id) if each.paused_since_s is not None)
@@ -146,6 +146,7 @@ class BookedCluster:
             paused_s=task.paused_s + length_s,
             paused_since_s=None,
             resumes_s=math.inf,
+            recent_loans=(*task.recent_loans, (since_s, since_s + length_s)),
         )
 
     def offers_to(self, framework_id: str) -> Sequence[Tenant]:

@@ -139,6 +139,7 @@ class Call(_message.Message):
         HAS_HISTORY_FIELD_NUMBER: _builtins.int
         EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
         CAN_PAUSE_FIELD_NUMBER: _builtins.int
+        SLOWS_LENDERS_FIELD_NUMBER: _builtins.int
         CAN_SIGNAL_FIELD_NUMBER: _builtins.int
         POSITION_FIELD_NUMBER: _builtins.int
         version: _builtins.str
@@ -162,7 +163,9 @@ class Call(_message.Message):
         has_history: _builtins.bool
         """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
         can_pause: _builtins.bool
-        """Whether the agent handles PAUSE_TASK. It reports the pauses in `tasks`."""
+        """Whether the agent handles PAUSE_TASK. It reports the loans in `tasks`."""
+        slows_lenders: _builtins.bool
+        """Whether PAUSE_TASK only slows a task. An agent of 0.4.0 freezes the task."""
         can_signal: _builtins.bool
         """Whether the agent handles SIGNAL_TASK and `KillPolicy.stop`."""
         @_builtins.property
@@ -240,12 +243,13 @@ class Call(_message.Message):
             has_history: _builtins.bool | None = ...,
             executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
             can_pause: _builtins.bool = ...,
+            slows_lenders: _builtins.bool = ...,
             can_signal: _builtins.bool = ...,
             position: _registry_pb2.Position | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "position", b"position", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "slows_lenders", b"slows_lenders", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -521,9 +525,7 @@ class Call(_message.Message):
 
     @_typing.final
     class UpdatePause(_message.Message):
-        """Sent only for a task that PAUSE_TASK has named: once the agent has carried that event out or
-        has failed to, and when it resumes the task by itself.
-        """
+        """The reply of a 0.4.0 agent to PAUSE_TASK. Later masters ignore it."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -721,7 +723,7 @@ class Event(_message.Message):
         accepts_devices: _builtins.bool
         """Whether the master handles UPDATE_DEVICES."""
         accepts_pauses: _builtins.bool
-        """Whether the master handles UPDATE_PAUSE. If not, the agent resumes all tasks."""
+        """Whether the master knows of CPU loans. If not, the agent ends them."""
         max_kill_grace_seconds: _builtins.float
         """The longest grace period of any task or executor."""
         @_builtins.property
@@ -896,8 +898,8 @@ class Event(_message.Message):
 
     @_typing.final
     class PauseTask(_message.Message):
-        """Freezes a running command task, prolongs its pause, or resumes it. Requires
-        `Register.can_pause`. Later launches may use the CPUs of a paused task.
+        """Begins, prolongs or ends the CPU loan of a running command task. Requires `Register.can_pause`.
+        Later launches may use the CPUs of a lending task.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
@@ -908,10 +910,10 @@ class Event(_message.Message):
         MESSAGE_FIELD_NUMBER: _builtins.int
         SEQUENCE_FIELD_NUMBER: _builtins.int
         seconds: _builtins.float
-        """The agent resumes the task after this long, even without a master. 0 resumes it now."""
+        """The loan ends after this long, even without a master. 0 ends it now."""
         message: _builtins.str
         sequence: _builtins.int
-        """Increases with each event, so that the master can ignore an outdated UPDATE_PAUSE."""
+        """Used only by 0.4.0."""
         @_builtins.property
         def framework_id(self) -> _types_pb2.FrameworkID: ...
         @_builtins.property

@@ -378,7 +378,7 @@ class Task(_message.Message):
 
     @_builtins.property
     def pause(self) -> Global___Pause:
-        """Unset if the task has never been paused, and in records of 0.3.0 and earlier."""
+        """Unset if the task has never lent its CPUs, and in records of 0.3.0 and earlier."""
 
     def __init__(
         self,
@@ -419,7 +419,7 @@ Global___Task: _TypeAlias = Task  # noqa: Y015
 
 @_typing.final
 class Pause(_message.Message):
-    """The pauses of a task. A pause is written before the task is frozen."""
+    """The CPU loans of a task."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -428,9 +428,9 @@ class Pause(_message.Message):
     UNTIL_MONOTONIC_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     ended_seconds: _builtins.float
-    """The length of the pauses that have ended."""
+    """The length of the loans that have ended."""
     since_monotonic: _builtins.float
-    """When the current pause began, if there is one, and when its lease ends."""
+    """When the current loan began, if there is one, and when it ends at the latest."""
     until_monotonic: _builtins.float
     message: _builtins.str
     def __init__(

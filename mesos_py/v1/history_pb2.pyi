@@ -345,7 +345,7 @@ class Usage(_message.Message):
         lost_mem_gb_hours: _builtins.float
         lost_gpu_hours: _builtins.float
         paused_hours: _builtins.float
-        """The time that tasks were paused, and the CPU hours that they lent. `cpu_hours` excludes the
+        """The time that tasks lent their CPUs, and their CPU hours meanwhile. `cpu_hours` excludes the
         latter. Masters of 0.3.0 do not set these fields.
         """
         paused_cpu_hours: _builtins.float

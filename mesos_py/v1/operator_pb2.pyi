@@ -1209,7 +1209,7 @@ class Response(_message.Message):
             security_policy_current: _builtins.bool
             """Whether that is the leader's policy. Unset if the leader has no ACLs or cannot tell."""
             lent_cpus: _builtins.float
-            """The CPUs that paused tasks lend. They count as allocated to those tasks, and again if
+            """The CPUs of lending tasks. They count as allocated to those tasks, and again if
             other tasks use them, so the allocated CPUs can exceed the total.
             """
             service_instances: _builtins.int

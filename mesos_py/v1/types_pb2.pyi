@@ -2780,7 +2780,7 @@ class Task(_message.Message):
     def max_completion_time(self) -> Global___DurationInfo: ...
     @_builtins.property
     def pause(self) -> Global___TaskPause:
-        """Unset if the task has never been paused."""
+        """Unset if the task has never lent its CPUs."""
 
     def __init__(
         self,
@@ -2856,8 +2856,8 @@ Global___Task: _TypeAlias = Task  # noqa: Y015
 
 @_typing.final
 class TaskPause(_message.Message):
-    """mesos-py extension: whether a task is paused to lend its CPUs to short work, and for how long it
-    has been. A paused task stays TASK_RUNNING.
+    """mesos-py extension: whether a task lends its CPUs to short work, and for how long it has done so.
+    A lending task runs more slowly, and stays TASK_RUNNING.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2867,14 +2867,19 @@ class TaskPause(_message.Message):
     CURRENT_SECONDS_FIELD_NUMBER: _builtins.int
     LEFT_SECONDS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    RECENT_SECONDS_AGO_FIELD_NUMBER: _builtins.int
     paused: _builtins.bool
     total_seconds: _builtins.float
-    """The length of all pauses so far, including the current one."""
+    """The length of all loans so far, including the current one."""
     current_seconds: _builtins.float
-    """While paused: the length of this pause so far, and when the agent ends it at the latest."""
+    """During a loan: its length so far, and when it ends at the latest."""
     left_seconds: _builtins.float
     message: _builtins.str
-    """While paused: for whom. Otherwise, why the last attempt to pause failed, if it did."""
+    """During a loan: for whom."""
+    @_builtins.property
+    def recent_seconds_ago(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """Set by agents: how long ago each loan of the last hour began and ended, oldest first."""
+
     def __init__(
         self,
         *,
@@ -2883,10 +2888,11 @@ class TaskPause(_message.Message):
         current_seconds: _builtins.float | None = ...,
         left_seconds: _builtins.float | None = ...,
         message: _builtins.str | None = ...,
+        recent_seconds_ago: _abc.Iterable[_builtins.float] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds", "_left_seconds", b"_left_seconds", "_message", b"_message", "_paused", b"_paused", "_total_seconds", b"_total_seconds", "current_seconds", b"current_seconds", "left_seconds", b"left_seconds", "message", b"message", "paused", b"paused", "total_seconds", b"total_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds", "_left_seconds", b"_left_seconds", "_message", b"_message", "_paused", b"_paused", "_total_seconds", b"_total_seconds", "current_seconds", b"current_seconds", "left_seconds", b"left_seconds", "message", b"message", "paused", b"paused", "total_seconds", b"total_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds", "_left_seconds", b"_left_seconds", "_message", b"_message", "_paused", b"_paused", "_total_seconds", b"_total_seconds", "current_seconds", b"current_seconds", "left_seconds", b"left_seconds", "message", b"message", "paused", b"paused", "recent_seconds_ago", b"recent_seconds_ago", "total_seconds", b"total_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__current_seconds: _TypeAlias = _typing.Literal["current_seconds"]  # noqa: Y015
     _WhichOneofArgType__current_seconds: _TypeAlias = _typing.Literal["_current_seconds", b"_current_seconds"]  # noqa: Y015
@@ -3147,6 +3153,7 @@ class TaskStatus(_message.Message):
     EXIT_STATUS_FIELD_NUMBER: _builtins.int
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
+    EXTRA_SECONDS_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
     MACHINE_DOWN_FIELD_NUMBER: _builtins.int
@@ -3164,6 +3171,8 @@ class TaskStatus(_message.Message):
     PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent. Also set when an
     unhealthy agent returns a launch that it did not start.
     """
+    extra_seconds: _builtins.float
+    """In TASK_RUNNING: the time that the agent adds to the limit of a task on borrowed CPUs."""
     wait_reason: _builtins.str
     """In TASK_STARTING: what a slow launch is waiting for on the agent, such as an image pull."""
     sidecar_exits: _builtins.str
@@ -3190,7 +3199,7 @@ class TaskStatus(_message.Message):
     def exit_status(self) -> Global___TaskStatus.ExitStatus: ...
     @_builtins.property
     def pause(self) -> Global___TaskPause:
-        """Set by the master on the TASK_RUNNING updates of a task that is or has been paused."""
+        """Set by the master on the TASK_RUNNING updates of a task that lends or has lent its CPUs."""
 
     def __init__(
         self,
@@ -3214,16 +3223,19 @@ class TaskStatus(_message.Message):
         exit_status: Global___TaskStatus.ExitStatus | None = ...,
         not_on_agent: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
+        extra_seconds: _builtins.float | None = ...,
         wait_reason: _builtins.str | None = ...,
         sidecar_exits: _builtins.str | None = ...,
         machine_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
+    _WhichOneofReturnType__extra_seconds: _TypeAlias = _typing.Literal["extra_seconds"]  # noqa: Y015
+    _WhichOneofArgType__extra_seconds: _TypeAlias = _typing.Literal["_extra_seconds", b"_extra_seconds"]  # noqa: Y015
     _WhichOneofReturnType__healthy: _TypeAlias = _typing.Literal["healthy"]  # noqa: Y015
     _WhichOneofArgType__healthy: _TypeAlias = _typing.Literal["_healthy", b"_healthy"]  # noqa: Y015
     _WhichOneofReturnType__machine_down: _TypeAlias = _typing.Literal["machine_down"]  # noqa: Y015
@@ -3246,6 +3258,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__wait_reason: _TypeAlias = _typing.Literal["_wait_reason", b"_wait_reason"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__data) -> _WhichOneofReturnType__data | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__extra_seconds) -> _WhichOneofReturnType__extra_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__healthy) -> _WhichOneofReturnType__healthy | None: ...
     @_typing.overload
@@ -5578,7 +5592,7 @@ Global___Role: _TypeAlias = Role  # noqa: Y015
 
 @_typing.final
 class PastUsage(_message.Message):
-    """The exponentially weighted mean of what tasks have held, without the CPUs of paused tasks."""
+    """The exponentially weighted mean of what tasks have held, without the CPUs of lending tasks."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -123,11 +123,11 @@ class SetupCluster:
             found = client.submissions().submissions
         return [(each.records[0].state, each.records[0].cause) for each in found]
 
-    def is_busy(self):
+    def is_busy(self, long_cause="paused"):
         """Return whether the submissions are as `start_work` leaves them."""
         return self.records() == [
             ("failed", "exit"),
-            ("running", "paused"),
+            ("running", long_cause),
             ("running", None),
             ("pending", "dependency"),
         ]

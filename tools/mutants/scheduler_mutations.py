@@ -156,20 +156,20 @@ MUTATIONS: Final = (
     Mutation(
         "work of any length may pause",
         "scheduler/waits.py",
-        "(self.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S",
-        "(self.need.max_task_s or math.inf) <= 2 * MAX_PAUSING_LIMIT_S",
+        "(self.need.max_task_s or math.inf) <= MAX_SHORT_LIMIT_S",
+        "(self.need.max_task_s or math.inf) <= 2 * MAX_SHORT_LIMIT_S",
     ),
     Mutation(
         "short work never pauses",
-        "scheduler/pausing.py",
+        "scheduler/lending.py",
         'if not (self._is_enabled and wait.is_short and "cpus" in wait.size):',
         "if True:",
     ),
     Mutation(
         "pauses have no bound",
-        "scheduler/loans.py",
-        "MAX_PAUSED_PART: Final = 0.2",
-        "MAX_PAUSED_PART: Final = 1.0",
+        "scheduler/lending.py",
+        "longest_loan_s(task.recent_loans, now_s)",
+        "longest_loan_s((), now_s)",
     ),
     Mutation(
         "owners within their shares are paused",
@@ -184,8 +184,8 @@ MUTATIONS: Final = (
         "    if mine[-2] is theirs[-2]:\n        return False\n",
     ),
     Mutation(
-        "paused units resume only when their leases end",
-        "scheduler/pausing.py",
+        "loans end only at their bound",
+        "scheduler/lending.py",
         "yield Pause(task.framework_id, task.agent_id, task.task_id, None)",
         "pass",
     ),

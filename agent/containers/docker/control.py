@@ -105,12 +105,12 @@ class ContainerControl:
                     await container.kill_requested.wait()
             pause_s = next_delay_s(pause_s, MAX_RETRY_S)
 
-    async def undo_late_pause(self, container: Container) -> None:
-        """Resume a container that dockerd has paused after the agent gave up on the request."""
+    async def unpause(self, container: Container) -> None:
+        """Resume a paused container, and retry until dockerd has done so."""
         async for _ in Attempts():
             with contextlib.suppress(EngineError):
                 found = await self._engine.inspect(container.docker_id)
-                if found is None or not found.is_paused or not container.pause_cancelled:
+                if found is None or not found.is_paused:
                     return
                 await self._engine.unpause(container.docker_id)
 

@@ -156,9 +156,6 @@ class Engine:
     async def kill(self, docker_id: str, number: int) -> None:
         await self._call(lambda client: client.kill(docker_id, number))
 
-    async def pause(self, docker_id: str) -> None:
-        await self._call(lambda client: client.pause(docker_id))
-
     async def unpause(self, docker_id: str) -> None:
         await self._call(lambda client: client.unpause(docker_id))
 
@@ -221,11 +218,11 @@ class Engine:
     # ---- Streams -------------------------------------------------------------------
 
     async def events(self, since_s: int) -> AsyncGenerator[tuple[str, str], None]:
-        """Yield (Docker id, action) for "die", "oom" and "pause" events of mesos-py containers.
+        """Yield (Docker id, action) for "die" and "oom" events of mesos-py containers.
 
         The first item is ("", "") and signals that the subscription is active.
         """
-        actions = ["die", "oom", "pause"]
+        actions = ["die", "oom"]
         criteria = {"type": ["container"], "label": [LABEL_CONTAINER], "event": actions}
         query = {"since": str(since_s), "filters": json.dumps(criteria)}
         async with self._stream("GET", "/events", query) as response:

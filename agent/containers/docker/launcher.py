@@ -28,7 +28,6 @@ from agent.containers.docker.devices import reads_cdi
 from agent.containers.docker.engine import Engine, EngineError
 from agent.containers.docker.execs import ExecResult, ExecRunner
 from agent.containers.docker.exit_status import ContainerState
-from agent.containers.docker.freezer import DockerFreezer
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.log_copier import LogCopier
 from agent.containers.docker.logs import OutputFiles, check_positions_format
@@ -224,12 +223,11 @@ class DockerLauncher:
         container = self._containers.get(container_id)
         return {MAIN: container.target} if container and container.target else None
 
-    def freezer(self, container_id: str) -> DockerFreezer | None:
-        """Return a freezer that can pause the container, or None if the container has exited."""
-        container = self._containers.get(container_id)
-        if container is None:
-            return None
-        return DockerFreezer(self._engine, str(self.settings.socket.absolute()), container)
+    def thaw(self, container_id: str) -> None:
+        """Unpause a recovered container, if an agent of 0.4.0 has left it paused."""
+        if (container := self._containers.get(container_id)) is not None:
+            container.must_thaw = True
+            container.changed.set()
 
     def update(self, container_id: str, resources: Resources) -> None:
         container = self._containers.get(container_id)
@@ -429,8 +427,8 @@ class DockerLauncher:
             self._spawn(self._control.kill_until_gone(container))
         self._control.apply(container)
         while found is not None and found.alive:
-            if found.is_paused and container.pause_cancelled:
-                self._spawn(self._control.undo_late_pause(container))
+            if found.is_paused and container.must_thaw:
+                self._spawn(self._control.unpause(container))
             await container.changed.wait()
             container.changed.clear()
             found = await retry_forever(lambda: self._engine.inspect(docker_id))

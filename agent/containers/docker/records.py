@@ -53,10 +53,7 @@ class Container:
     applying: bool = False
     # Whether dockerd failed or ignored the last request.
     stuck: bool = False
-    # `pause_failed` is set once any pause request has failed. dockerd may still carry out the
-    # request later. If `pause_cancelled` is set, such a late pause must be undone.
-    pause_failed: bool = False
-    pause_cancelled: bool = False
+    must_thaw: bool = False
     oom_kills: int = 0
     copier: LogCopier | None = None
 

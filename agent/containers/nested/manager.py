@@ -317,8 +317,6 @@ class NestedContainers:
     def _parent(self, names: ContainerPath) -> tuple[Executor, ParentContext]:
         """Return the root executor and the parent's context. Raise InvalidValue if unusable."""
         executor = self._s.containers.get(names[0])
-        if executor is not None and any(task.is_paused for task in executor.tasks.values()):
-            raise _no_parent(names, "is paused for short work; try again once it has resumed")
         if len(names) > 2 and executor is not None:
             above = self._find(names[:-1])
             if above is None or not above.alive or above.context is None:

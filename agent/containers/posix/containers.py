@@ -13,7 +13,6 @@ from agent.checks.command import CommandProbes
 from agent.containers.events import ProbedContainerEvents
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
-from agent.containers.pausing.lease_client import LeaseClient
 from agent.containers.recovery.orphans import Orphans
 from agent.containers.signals import TaskSignals
 from agent.containers.stdin import StdinSockets
@@ -87,7 +86,6 @@ class Containers:
         self.isolator_runner = IsolatorRunner([])
         self.probes = CommandProbes(warden.send, events.probe_ended)
         self.nested_processes = NestedProcesses(warden.send)
-        self.leases = LeaseClient(warden.send, warden.flush)
         self.signals = TaskSignals(warden.send, warden.flush)
 
     def images_of(self, container_id: str) -> ImageRuntime | None:
@@ -171,8 +169,6 @@ class Containers:
             self.fail(container_id, detail, never_ran=True)
         elif event == "ended":
             self.ended(container_id, Exit(detail))
-        elif event == "leased":
-            self.leases.on_confirmed(detail)
         elif is_nested_id(container_id):
             self.nested_processes.on_warden_message(event, container_id, detail)
         else:

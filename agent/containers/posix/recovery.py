@@ -118,7 +118,6 @@ def adopt_all(c: Containers) -> None:
     adopt = c.orphans.kill_detached if c.warden.is_inherited else c.orphans.kill_child
     c.probes.on_warden_lost(adopt)
     c.nested_processes.on_warden_lost(adopt)
-    c.leases.on_warden_lost()
     c.signals.on_warden_lost()
     count = len(c.orphans)
     log.warning("agent adopted the lost warden's tasks", count=count)

@@ -7,8 +7,6 @@ Agent to warden:
     ["stop", id, [number, pid, ticks, init]] stop a container of any runtime (see ordered_stops)
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
-    ["lease", id, [number, until, how]]      thaw a container at `until` (see leases)
-    ["release", id]                          drop a lease, because the container is thawed
     ["forget", id]                           drop a result that the agent has checkpointed
     ["on_agent_loss", policy, seconds]       replace the command-line policy (see OnAgentLoss)
     ["end"]                                  kill everything and exit when the socket closes
@@ -21,7 +19,6 @@ Warden to agent:
     ["probing", id, pid]                     a probe or nested container started
     ["probed", id, [status, output, reason]] it exited, or failed to start (status null)
     ["unprobed", id, reason]                 it was not attempted
-    ["leased", id, number]                   the lease is in force
 
 When an agent reconnects, the warden first sends:
 
@@ -50,8 +47,6 @@ NESTED_SINCE: Final = 2
 RELAY_SINCE: Final = 3
 # The first version of the warden protocol that supports forwarding stdin to tasks.
 STDIN_SINCE: Final = 4
-# The first protocol version in which the warden thaws a container when its pause expires.
-LEASES_SINCE: Final = 5
 # The first protocol version with the "stop" message, which signals a program before its children.
 STOPS_SINCE: Final = 6
 # The error for launches that were still queued when the agent disconnected.

@@ -2,8 +2,8 @@
 
 Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
-reports exits to the next agent. It also thaws paused tasks whose leases end, and signals the
-processes of stopping tasks, parents first. See docs/internals/decisions/0002-warden.md.
+reports exits to the next agent. It also signals the processes of stopping tasks, parents first.
+See docs/internals/decisions/0002-warden.md.
 
 The warden is single-threaded and must stay small, so it may only depend on the standard library and
 `syscalls` and `prctl` of `mesos_py.base`.
@@ -25,7 +25,6 @@ from collections.abc import Callable
 from typing import Any, Final, cast
 
 from agent.containers.warden import protocol
-from agent.containers.warden.leases import Leases
 from agent.containers.warden.probes import Probes
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
@@ -43,8 +42,6 @@ from mesos_py.base.prctl import become_subreaper
 _REPLY_INTERVAL_S: Final = 0.008
 # Timeout for killed processes on shutdown, since one may be stuck in the kernel.
 _SHUTDOWN_TIMEOUT_S: Final = 30
-# How long an exiting warden waits for dockerd to resume containers.
-_LAST_THAWS_S: Final = 10.0
 # Retry interval if the results file cannot be written.
 _SAVE_RETRY_S: Final = 1.0
 
@@ -91,7 +88,6 @@ class Warden:
         self._listener: socket.socket | None = None
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
-        self._leases = Leases()
         self._stops = OrderedStops()
         # The exit statuses of containers whose main process exited during a graceful stop. Each
         # status is held back until `_stops` finds that the container's other processes have exited
@@ -100,7 +96,7 @@ class Warden:
         self._done = False
 
     def run(self) -> None:
-        """Serve until no containers are running or paused, and no agent is connected."""
+        """Serve until no containers are running, and no agent is connected."""
         woken, waker = socket.socketpair()
         for each in (woken, waker):
             each.setblocking(False)
@@ -118,7 +114,6 @@ class Warden:
             if self._processes.needs_rescan:
                 self._reap()
             self._kill_probes(self._probes.overdue())
-            self._leases.thaw_due()
             self._advance_stops()
             if self._starts:
                 self._start(self._starts.popleft())
@@ -140,8 +135,8 @@ class Warden:
 
     def _is_idle(self) -> bool:
         # Docker containers are not in `_processes`, so also check whether the warden still has to
-        # thaw or stop one.
-        return not (len(self._processes) or self._leases.pending() or len(self._stops))
+        # stop one.
+        return not (len(self._processes) or len(self._stops))
 
     def _woken(self, woken: socket.socket) -> None:
         woken.recv(4096)
@@ -163,7 +158,7 @@ class Warden:
             return IDENTIFY_RETRY_S
         if self._link is None and self._is_idle():
             return max(0.0, self._next_save_s - time.monotonic())
-        pauses = [self._probes.pause_s(), self._leases.wait_s(), self._stops.wait_s()]
+        pauses = [self._probes.pause_s(), self._stops.wait_s()]
         if self._recovery_deadline_s is not None:
             pauses.append(max(0.0, self._recovery_deadline_s - time.monotonic()))
         return min((each for each in pauses if each is not None), default=None)
@@ -185,7 +180,6 @@ class Warden:
         if self._link is not None:
             self._drop_link(self._link)
         self._recovery_deadline_s = None
-        self._leases.drop_thawed()
         self._set_link(link)
         running = self._processes.running()
         self._replies = [["have", *each] for each in running if each[0] not in self._probes]
@@ -195,22 +189,11 @@ class Warden:
     def _on_agent_lost(self) -> None:
         if self._on_agent_loss is OnAgentLoss.KILL:
             signal.alarm(_SHUTDOWN_TIMEOUT_S)
-            # Thaw all containers first, because the cgroup v1 freezer delays even SIGKILL.
-            self._leases.on_agent_lost()
-            self._leases.expire(*self._leases.pending())
-            self._leases.thaw_due()
             self._processes.kill_all()
             self._stops.end_all()
-            self._finish_thaws()
             self._close()
         elif self._link is not None:
             self._drop_link(self._link)
-
-    def _finish_thaws(self) -> None:
-        until_s = time.monotonic() + _LAST_THAWS_S
-        while (wait_s := self._leases.wait_s()) is not None and time.monotonic() < until_s:
-            time.sleep(wait_s)
-            self._leases.thaw_due()
 
     def _drop_link(self, link: socket.socket) -> None:
         self._selector.unregister(link)
@@ -221,7 +204,6 @@ class Warden:
         # The next agent gets the pending results again.
         self._replies.clear()
         self._kill_probes(self._probes.all())
-        self._leases.on_agent_lost()
         for container_id, status in (self._delayed | self._outlived).items():
             self._results[container_id] = ["ended", container_id, status]
         self._delayed.clear()
@@ -241,7 +223,6 @@ class Warden:
     def _on_recovery_timeout(self) -> None:
         """Kill all containers because no agent reconnected within the recovery timeout."""
         self._recovery_deadline_s = None
-        self._leases.expire(*self._leases.pending())
         for container_id, _ in self._processes.running():
             self._processes.signal(container_id, signal.SIGKILL)
         self._stops.end_all()
@@ -306,12 +287,6 @@ class Warden:
             number, *where = message[2]
             self._processes.spare(message[1])
             self._stops.begin(Target(message[1], *where), number)
-        elif message[0] == "lease":
-            number, until_s, how = message[2]
-            self._leases.hold(message[1], until_s, how)
-            self._replies.append(["leased", message[1], number])
-        elif message[0] == "release":
-            self._leases.release(message[1])
         elif message[0] == "forget":
             self._results.pop(message[1], None)
         elif message[0] == "on_agent_loss":
@@ -332,7 +307,6 @@ class Warden:
             spare = container_id not in self._probes
             self._processes.signal(container_id, number, spare=spare)
             if number == signal.SIGKILL:
-                self._leases.expire(container_id)
                 for each in self._stops.survivors(container_id):
                     send_quietly(each, signal.SIGKILL)
                 self._stops.end(container_id)
@@ -401,12 +375,7 @@ class Warden:
             self._processes.signal(probe_id, signal.SIGKILL)
 
     def _reap(self) -> None:
-        paused = [each for each in self._leases.pending() if each in self._processes]
-        exited = self._processes.reap()
-        # If a paused container's main process was OOM-killed, thaw the container so that its other
-        # processes can be killed.
-        self._leases.expire(*(each for each in paused if not self._processes.leader_alive(each)))
-        for container_id, status in exited:
+        for container_id, status in self._processes.reap():
             if self._stops.survivors(container_id):
                 self._outlived[container_id] = status
                 continue

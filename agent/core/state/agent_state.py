@@ -15,7 +15,6 @@ from agent.core.state.effects import (
     ForgetContainer,
     KillContainer,
     MasterShutdown,
-    ResumeContainer,
     SendMaster,
     Signal,
     Stop,
@@ -27,7 +26,6 @@ from agent.core.state.effects import (
 from agent.core.state.history import CompletedExecutors, Counters, record_completion, record_status
 from agent.core.state.journal import AGENT_KEY, Journal, Kind
 from agent.core.state.operation_updates import OperationUpdates
-from agent.core.state.pause_state import Pause
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -119,13 +117,10 @@ class AgentState:
         self.unhealthy = ""
         # Whether the work directory may have been moved or copied since the last registration.
         self.moved = False
-        # Whether this agent can pause tasks.
-        self.can_pause = True
         # The master's --max-kill-grace.
         self.max_grace_s = math.inf
-        self.master_accepts_pauses = False
         # Whether the tasks in the last REGISTER held more CPUs than the agent has. This happens
-        # while a paused task lends its CPUs to other tasks.
+        # while a task lends its CPUs to other tasks.
         self.reported_overdraft = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
@@ -203,8 +198,7 @@ class AgentState:
     ) -> None:
         """Terminate the container within `grace_s`. Later calls can only shorten the deadline.
 
-        The stop signal is sent first unless `send_term` is false, as after a SHUTDOWN event. A
-        paused task is resumed, so that it can handle the signal.
+        The stop signal is sent first unless `send_term` is false, as after a SHUTDOWN event.
         """
         deadline_s = now.monotonic_s + min(max(0.0, grace_s), self.max_grace_s)
         first = executor.deadline_s is None
@@ -214,9 +208,6 @@ class AgentState:
         self.journal.container(executor)
         for task in executor.tasks.values():
             self.stop_checks(task)
-            self.resume(task, now)
-            if first and task.pause is not None and task.pause.checks_stopped_s is not None:
-                task.pause.killed_s = now.monotonic_s
         if deadline_s <= now.monotonic_s:
             self.force_kill(executor)
             return
@@ -247,7 +238,7 @@ class AgentState:
         self.devices.waiting.pop(executor.container_id, None)
         self.journal.remove(Kind.CONTAINER, (executor.container_id,))
         self.effects.append(ForgetContainer(executor.container_id))
-        for kind in ("force", "completion", "registration", "drain", "devices", "pause", "wait"):
+        for kind in ("force", "completion", "registration", "drain", "devices", "loan", "wait"):
             self.timers.cancel((kind, executor.container_id))
         self.counters.executors_ended += 1
         self.completed_executors.add(executor)
@@ -265,24 +256,6 @@ class AgentState:
             if check.in_flight:
                 check.in_flight = False
                 self.effects.append(StopProbe(container_id, check.name))
-
-    def resume(self, task: Task, now: Now) -> bool:
-        """End a task's pause, and continue its time limit. Return whether the task was paused."""
-        pause, container_id = task.pause, task.executor.container_id
-        if pause is None or not pause.active:
-            return False
-        pause.end(now.monotonic_s)
-        self.journal.task(task)
-        self.timers.cancel(("pause", container_id))
-        if pause.limit_left_s is not None:
-            self.timers.set(("completion", container_id), now.monotonic_s + pause.limit_left_s)
-        self.thaw(task.executor, pause)
-        return True
-
-    def thaw(self, executor: Executor, pause: Pause) -> None:
-        """Emit a ResumeContainer effect, which is harmless if the container is not frozen."""
-        pause.number += 1
-        self.effects.append(ResumeContainer(executor.container_id, pause.number))
 
     def report(
         self,
@@ -314,6 +287,8 @@ class AgentState:
             status.message = status.wait_reason = wait_reason
         if task.executor.sidecar_exits:
             status.sidecar_exits = task.executor.sidecar_exits
+        if task.extra_s and state == pb.TASK_RUNNING:
+            status.extra_seconds = task.extra_s
         if exit is not None:
             exit.fill(status)
         if limitation is not None:
@@ -453,8 +428,9 @@ class AgentState:
         self.updates.add(key, status, state, now)
 
     def record_completion(self, task: Task, now: Now) -> None:
-        if task.pause is not None:
-            task.pause.end(now.monotonic_s)
+        if task.loans is not None:
+            task.loans.end(now.monotonic_s)
+            task.loans.recent = ()  # Keep these out of the history.
         if self.archive is not None:
             self.archive.add(task_record(task, self.agent_id, now))
         self.history.add(task.key, task.location)

@@ -152,28 +152,6 @@ class RefreshTemplates:
 
 
 @dataclass(slots=True)
-class PauseContainer:
-    """Effect that freezes all processes of a container, or changes when its pause ends.
-
-    The processes must run again at `until_s` on the monotonic clock, even if the agent has died.
-    The result is reported through `on_pause_applied` with the same `number`, unless a later effect
-    supersedes this effect.
-    """
-
-    container_id: str
-    number: int
-    until_s: float
-
-
-@dataclass(slots=True)
-class ResumeContainer:
-    """Effect that thaws a container if it is frozen. `on_pause_applied` reports the result."""
-
-    container_id: str
-    number: int
-
-
-@dataclass(slots=True)
 class ForgetContainer:
     """Effect that lets the containerizer discard an exit status that is now checkpointed."""
 
@@ -260,8 +238,6 @@ Effect: TypeAlias = (
     | KillContainer
     | SignalContainer
     | RefreshTemplates
-    | PauseContainer
-    | ResumeContainer
     | ForgetContainer
     | UpdateContainer
     | EraseVolumes

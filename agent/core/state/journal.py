@@ -203,8 +203,12 @@ def _task(task: Task) -> bytes:
     record.info.CopyFrom(task.info)
     if task.status is not None:
         record.status.CopyFrom(task.status)
-    if task.pause is not None:
-        record.pause.CopyFrom(task.pause.to_record())
+    if (loans := task.loans) is not None:
+        record.pause.SetInParent()
+        record.pause.ended_seconds, record.pause.message = loans.ended_s, loans.message
+        if loans.since_s is not None:
+            record.pause.since_monotonic = loans.since_s
+            record.pause.until_monotonic = loans.until_s
     if task.kill is not None:
         record.kill.CopyFrom(task.kill)
     if task.kill_cause is not None:

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple, TypeAlias
 from agent.core.state.check_state import Check, fill
 from agent.core.state.effects import ExecutorKey, TaskKey
 from agent.core.state.fair_order import FairOrder
-from agent.core.state.pause_state import Pause
 from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
+from mesos_py.model.loans import Loans
 from mesos_py.model.stopping import signal_name
 from mesos_py.model.task_output import FOLLOWED_LABEL
 from mesos_py.model.task_states import is_terminal
@@ -202,8 +202,11 @@ class Task:
     unhealthy: str = ""
     # Status history for the operator API.
     statuses: list[pb.TaskStatus] = field(default_factory=list)
-    # None until the master first asks to pause the task.
-    pause: Pause | None = None
+    # None until the task first lends its CPUs. Reports describe the loans as of `loans_as_of_s`.
+    loans: Loans | None = None
+    loans_as_of_s: float = 0.0
+    # The time that is added to the limits of a task on borrowed CPUs.
+    extra_s: float = 0.0
 
     @property
     def user(self) -> str:
@@ -246,8 +249,8 @@ class Task:
         return signal_name("signal", policy.stop.signal) if policy.stop.signal else ""
 
     @property
-    def is_paused(self) -> bool:
-        return self.pause is not None and self.pause.active
+    def is_lending(self) -> bool:
+        return self.loans is not None and self.loans.is_active
 
     def fill(self, status: pb.TaskStatus) -> None:
         """Copy the results of agent-run checks into a status."""
@@ -446,7 +449,7 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
         resources=info.resources,
         launched_time=task.launched.wall_s,
         allocation_role=task.role or role_of(info, task.executor.framework),
-        pause=task.pause.to_proto() if task.pause is not None else None,
+        pause=task.loans.report(task.loans_as_of_s) if task.loans else None,
     )
     if task.executor.custom:
         message.executor_id.value = task.executor.key[1]

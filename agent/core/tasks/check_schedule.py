@@ -79,12 +79,6 @@ def schedule_probe(s: AgentState, task: Task, check: Check, pause_s: float, now:
     s.timers.set(_due(task, check), now.monotonic_s + pause_s)
 
 
-def due_in_s(s: AgentState, task: Task, now_s: float) -> dict[str, float]:
-    """Return the seconds until each scheduled probe of a task, by the name of its check."""
-    due = {check.name: s.timers.at_s(_due(task, check)) for check in task.checks}
-    return {name: max(0.0, at_s - now_s) for name, at_s in due.items() if at_s is not None}
-
-
 def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
     """Start a probe and its timeout."""
     check.number += 1

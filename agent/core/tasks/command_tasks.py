@@ -8,7 +8,7 @@ from __future__ import annotations
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import SignalContainer
 from agent.core.state.records import Executor, Exit, Task
-from agent.core.tasks import completion_deadline, time_limits
+from agent.core.tasks import completion_deadline, loans, time_limits
 from agent.core.tasks.time_limits import Limit
 from mesos_py.base.clock import Now
 from mesos_py.base.human_units import format_duration
@@ -24,11 +24,12 @@ AGENT = pb.TaskStatus.SOURCE_AGENT
 def started(s: AgentState, executor: Executor, now: Now) -> None:
     """Start a task's time limits, and report TASK_RUNNING unless the task is still setting up."""
     for task in list(executor.tasks.values()):
+        loans.compensate(s, task)
         if not task.is_setting_up:
             s.report(task, pb.TASK_RUNNING, now)
         if executor.killed:
             _report_killing(s, task, now)
-        time_limits.watch(s, task, 0.0, now)
+        time_limits.watch(s, task, -loans.extension_s(task), now)
 
 
 def main_ended(s: AgentState, task: Task, now: Now) -> None:

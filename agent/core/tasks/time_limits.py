@@ -1,4 +1,4 @@
-"""The time limits of a command task. Time spent paused does not count.
+"""The time limits of a command task. A CPU loan extends them (see `loans`).
 
 A task can have up to three limits. At `stop.notice_after`, the task gets a warning signal. At
 `stop.after`, it gets its stop signal and a grace period. At `max_completion_time`, it is killed. A

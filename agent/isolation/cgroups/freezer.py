@@ -1,4 +1,4 @@
-"""The freezer controller, used on cgroup v1 to pause containers and kill them reliably."""
+"""The freezer controller, used on cgroup v1 to kill containers reliably."""
 
 from __future__ import annotations
 

@@ -140,14 +140,14 @@ def _without_room(plan: Json, limit_s: float | None) -> str:
     """Return the message for a job that does not fit on the free resources.
 
     The message says only that the job "may" start, because the client cannot know whether the
-    master will pause other tasks for it.
+    master will lend it the CPUs of other tasks.
     """
     reason = plan["unplaced_reason"]
     if not plan.get("lacks_cpus", _LACKS_CPUS.search(reason)):
         return f"waiting: {reason}"
     if is_short(limit_s):
-        return f"no room is free ({reason}), but the job may start now by pausing other tasks"
-    return f"waiting: {reason}; --time-limit 10m may start it now, by pausing other tasks"
+        return f"no room is free ({reason}), but the job may start now by borrowing CPUs"
+    return f"waiting: {reason}; --time-limit 10m may start it now, by borrowing CPUs"
 
 
 def _say(text: str) -> None:

@@ -98,7 +98,7 @@ def _detail(job: Row) -> str:
         outcome = run_progress(run) if run["state"] == "running" else run["state"]
         parts.append(f"run {run['run']}: {outcome}")
     if paused := job.get("paused_instances"):
-        parts.append(f"{counted(paused, 'instance')} paused")
+        parts.append(f"{counted(paused, 'instance')} lending CPUs")
     if job["next_run_time"] is not None:
         parts.append(f"next at {_moment(job['next_run_time'])}")
     return "; ".join(parts)
@@ -106,6 +106,9 @@ def _detail(job: Row) -> str:
 
 def _task_state(task: Row) -> str:
     state = "ready" if task["ready"] and not task["run"] else str(task["state"])
+    state = "lending" if state == "paused" else state
+    if lent_s := task.get("paused_seconds"):
+        state += f" (lent CPUs for {format_duration(lent_s)})"
     return f"{state} (canary)" if task["canary"] else state
 
 
@@ -239,7 +242,7 @@ def show_job(job: Json) -> None:
     """Print a job's state, why its instances wait, and its tasks."""
     is_batch, stable = job["type"] == "batch", job["stable_version"]
     # The job scheduler of release 0.3.0 does not report `paused_instances`.
-    paused = f" ({job['paused_instances']} paused)" if job.get("paused_instances") else ""
+    paused = f" ({job['paused_instances']} lending CPUs)" if job.get("paused_instances") else ""
     counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [
         ("Job", f"{job['name']} ({job['type']})"),

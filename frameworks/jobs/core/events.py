@@ -107,10 +107,11 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         attempt.lost_s = 0.0
         if status.state == states.TASK_RUNNING and not attempt.ran:
             attempt.ran, attempt.deadline_s = True, runs.deadline_s(s, job, attempt)
+            attempt.deadline_s = attempt.deadline_s and attempt.deadline_s + status.extra_seconds
         attempt.dying |= status.state == states.TASK_KILLING
         if status.HasField("healthy"):
             attempt.healthy = status.healthy
-    _track_pause(s, job, attempt, status)
+    _track_loans(s, job, attempt, status)
     if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
         s.log(job, f"instance {attempt.index}: {shortened(status.message, MAX_MESSAGE)}")
     _set_message(attempt, status)
@@ -134,9 +135,7 @@ def _set_message(attempt: Attempt, status: TaskStatus) -> None:
     if attempt.wait_reason:
         attempt.message = attempt.wait_reason
     elif attempt.paused:
-        attempt.message = shortened(status.pause.message, MAX_MESSAGE)
-    elif status.pause.message and attempt.ready:
-        attempt.message = shortened(f"the last pause failed: {status.pause.message}", MAX_MESSAGE)
+        attempt.message = shortened(f"lends its CPUs {status.pause.message}".strip(), MAX_MESSAGE)
     elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
         attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
     if status.sidecar_exits not in attempt.message:
@@ -144,13 +143,13 @@ def _set_message(attempt: Attempt, status: TaskStatus) -> None:
         attempt.message = shortened("; ".join(parts), MAX_MESSAGE)
 
 
-def _track_pause(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
-    """Track how long the master has paused a task, so that pauses do not use up its `timeout`."""
+def _track_loans(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Track how long a task has lent its CPUs, so that loans do not use up its `timeout`."""
     paused = status.state == states.TASK_RUNNING and status.pause.paused
     total_s = max(attempt.paused_s, status.pause.total_seconds)
     if attempt.paused and not status.HasField("pause"):
-        # Statuses such as TASK_KILLING and TASK_UNREACHABLE have no pause information. Assume that
-        # the pause lasted until now.
+        # Statuses such as TASK_KILLING and TASK_UNREACHABLE have no loan information. Assume that
+        # the loan lasted until now.
         total_s += s.now_s - attempt.pause_reported_s
     if (paused, total_s) != (attempt.paused, attempt.paused_s):
         s.wake(job)

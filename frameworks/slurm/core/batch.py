@@ -80,7 +80,7 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
         "gpus": int(allocation.size.gpus),
         "kill_grace": f"{signals.KILL_WAIT_S}s",
         "rerun": _may_requeue(options),
-        # Never let the master pause the job, because scripts compute their remaining time from the
+        # Never lend the CPUs of the job, because scripts compute their remaining time from the
         # wall clock.
         "pausable": False,
         **allocation.choice.fields(),

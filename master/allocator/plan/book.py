@@ -305,15 +305,9 @@ class Book:
                 found[column.name] = claims[index]
         return found
 
-    def available(self, leaf: Node, lent_cpus: int = 0) -> dict[str, int]:
-        """Return how much more a leaf consumer may hold under the plan's limits and ownership.
-
-        `lent_cpus` is added to the free CPUs. It corrects for CPUs that paused tasks have lent out
-        but that still count as their usage.
-        """
+    def available(self, leaf: Node) -> dict[str, int]:
+        """Return how much more a leaf consumer may hold under the plan's limits and ownership."""
         rooms = self.rooms
-        if lent_cpus:
-            rooms = [r.with_more(lent_cpus) if r.column.name == "cpus" else r for r in rooms]
         if not self._shares_limits(leaf):
             return {room.column.name: room.available(leaf) for room in rooms}
         return {r.column.name: r.available(leaf, self.limits(r.column, leaf)) for r in rooms}

@@ -22,7 +22,6 @@ from master.allocator.plan import advance_reservations, reasons
 from master.allocator.plan.blocked import Blocked
 from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
-from master.allocator.plan.loans import Loans
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
 from master.allocator.quantities import Quantities, add, cap_scalars, covers
@@ -75,7 +74,6 @@ class PlanHeadroom(Headroom):
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
-        self._loans = Loans(self.holds.lent)
         # Where each `has_room` search resumes, by `Book` name and framework: the last agent that
         # could fit a task, and the agents still to examine.
         self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
@@ -98,12 +96,7 @@ class PlanHeadroom(Headroom):
         super().assume(pair, agent, amounts, sign, short=short)
         if self.has_plan and (book := self.state.book_of(agent.agent_id)) is not None:
             book.charge(agent.agent_id, pair, amounts, sign)
-            self._loans.touch(agent.agent_id)
             self.state.touched.setdefault(agent.agent_id, False)
-
-    def lend(self, agent: AgentRow, cpus: int) -> None:
-        super().lend(agent, cpus)
-        self._loans.add(agent.agent_id, cpus)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         super().charge(contender, agent, part, left)
@@ -122,7 +115,6 @@ class PlanHeadroom(Headroom):
         """Record a grant of unreserved resources in the plan's accounting, but not in quota."""
         book = self.state.placed[agent.agent_id]
         leaf = book.grant(agent.agent_id, contender.pair, resources.scalars)
-        self._loans.touch(agent.agent_id)
         self.blocked[book.name].lower(self.state.members.get(leaf.index, ()))
 
     # --- Order -----------------------------------------------------------------------------------
@@ -162,8 +154,8 @@ class PlanHeadroom(Headroom):
         if only is not None and len(only) * _SPARSE < len(order):
             return sorted({book.key(book.leaf(one.role).index) for one in only if one.contending})
         # To save time, skip the consumers that cannot take anything. Do not skip any if there are
-        # advance reservations or paused tasks, whose CPUs are available outside the shared pools.
-        for room in () if agent.windows or self._loans else book.rooms:
+        # advance reservations, whose resources are available outside the shared pools.
+        for room in () if agent.windows else book.rooms:
             name = room.column.name
             if name not in ESSENTIAL or not room.is_drained() or agent.total.has_reserved:
                 continue
@@ -233,20 +225,12 @@ class PlanHeadroom(Headroom):
                 found[name] = min(milli, found.get(name, milli))
         return found
 
-    def _allowance(
-        self, contender: Contender, agent: AgentRow, *, may_borrow: bool = True
-    ) -> dict[str, int]:
-        """Return the most that the plan's limits and ownership let a framework take on an agent.
-
-        With `may_borrow`, the result includes the idle CPUs of the agent's paused tasks.
-        """
+    def _allowance(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
+        """Return the most that the plan's limits and ownership let a framework take on an agent."""
         book, role = self.state.placed[agent.agent_id], contender.role
         leaf = book.leaf(role)
         if book.is_closed(agent.agent_id, leaf):
             most = dict.fromkeys(book.names, 0)
-        elif self._loans:
-            lender = agent.agent_id if may_borrow else ""
-            most = book.available(leaf, self._loans.extra_cpus(self.state.placed, book, lender))
         else:
             most = book.available(leaf)
         notice_s = self.options.revocation_grace_s
@@ -263,7 +247,7 @@ class PlanHeadroom(Headroom):
         if not (self.has_plan and offered):
             return part
         book = self.state.placed[agent.agent_id]
-        most = self._allowance(contender, agent, may_borrow=stage == "claim")
+        most = self._allowance(contender, agent)
         is_placed_freely = stage == "claim" or self.has_reservation(contender.role, agent)
         if not is_placed_freely and self._preferred(book, contender) is not None:
             most = dict.fromkeys(most, 0)
@@ -405,9 +389,6 @@ class PlanHeadroom(Headroom):
         if self.holds.may_apply(agent):
             in_the_way = self.in_the_way(contender, agent, "long")
             kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
-            # `kept` includes the CPUs of paused tasks, which `vacant` already excludes. Do not
-            # subtract them twice.
-            add(kept, {"cpus": self.holds.lent.get(agent_id, 0)}, -1)
             vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
         return (
             not _exceeds(size.scalars, vacant)

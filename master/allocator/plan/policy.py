@@ -35,7 +35,7 @@ class PlanPolicy(Retargeting):
         super()._make_pools()
         self._rules = rules = self.state.plan.rules
         self.hold_s = rules.hold
-        self.is_paused = bool(self.state.paused)
+        self.is_paused, self.allows_loans = bool(self.state.paused), False
         self.is_hurried = self.state.is_rebalancing
         self.reclaims_first = rules.order == "reclaim-first"
         self._beyond_deadband: dict[tuple[str, Wait], bool] = {}
@@ -55,8 +55,8 @@ class PlanPolicy(Retargeting):
             pool, self._groups[survey.book.name] = self._pools[survey.book.name], group
             usable = (wait for wait in self.waits if self.agents_for(wait) & pool.agents)
             # Ownership overrides fair shares, so do not protect the running tasks while a consumer
-            # waits for resources that it owns here. Otherwise that consumer could not pause those
-            # tasks, or reclaim its hosts for a gang that also needs other agents.
+            # waits for resources that it owns here. Otherwise that consumer could not reclaim
+            # its hosts for a gang that also needs other agents.
             if not any(units_within_guarantee(self, wait, [pool]) for wait in usable):
                 group.protect(survey)
 

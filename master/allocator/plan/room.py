@@ -107,13 +107,6 @@ class Room:
             self._used[branch.index] += after - before - idle
             self._pooled[branch.index] += pooled
 
-    def with_more(self, amount: int) -> Room:
-        """Return a read-only copy in which the shared pools and lenders have `amount` more free."""
-        made = copy.copy(self)
-        made.slack = [each + amount for each in self.slack]
-        made._loan_slack = [each + amount for each in self._loan_slack]
-        return made
-
     def used(self, node: Node) -> int:
         """Return the usage that counts against a consumer's limit.
 

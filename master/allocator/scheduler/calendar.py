@@ -44,8 +44,8 @@ class Booking:
         slack: The resources that the agent will have left over at `start_s`.
         is_firm: Whether tasks were preempted or resources were collected for the booking.
         is_backfill: Whether the tasks must end in time, because their resources are needed later
-            for a future booking, an advance reservation, maintenance or a paused task.
-        is_borrowing: Whether the tasks use the CPUs of paused tasks.
+            for a future booking, an advance reservation, maintenance or a lending task.
+        is_borrowing: Whether the tasks use the CPUs of lending tasks.
         is_offerable: Whether the booking is ready, and none of it is offered to another framework.
         closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
             has already considered their waiting tasks.

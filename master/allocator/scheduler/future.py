@@ -170,7 +170,7 @@ class _Search:
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
         self.found: tuple[float, float] = math.inf, math.inf
         for site in (each for each in sites if each.borrowed or each.agent.windows):
-            # Paused tasks, advance reservations and maintenance get freed resources first, so
+            # Lending tasks, advance reservations and maintenance get freed resources first, so
             # deduct what they are owed.
             owed = windows.unused(site.agent, model.in_the_way(wait, site), (), model.now_s)
             add(owed, {"cpus": site.borrowed})

@@ -39,9 +39,9 @@ class Site:
         coming: The resources that stopped tasks will free and that the pass has not used.
         future: The future booking on the agent, if there is one.
         has_holds: Whether resources may be withheld for advance reservations, maintenance or GPUs.
-        loan: The idle CPUs of paused tasks, which short tasks may borrow.
-        borrowed: The CPUs of paused tasks that other tasks use, plus `overdrawn`.
-        overdrawn: The CPUs that are still borrowed although the paused tasks have resumed.
+        loan: The idle CPUs of lending tasks, which short tasks may borrow.
+        borrowed: The CPUs of lending tasks that other tasks use, plus `overdrawn`.
+        overdrawn: The CPUs that are still borrowed although their loan has ended.
     """
 
     agent: AgentRow
@@ -68,7 +68,7 @@ class Model:
     Attributes:
         bookings: One booking for each placed task, and the future bookings.
         stopped: The tasks and gangs that the pass treats as ended.
-        paused: The tasks and gangs that should be paused.
+        lenders: The tasks and gangs that should lend their CPUs.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class Model:
         self.now_s = now_s
         self.bookings: list[Booking] = []
         self.stopped: dict[Unit, None] = {}
-        self.paused: dict[Unit, None] = {}
+        self.lenders: dict[Unit, None] = {}
         self._agents = agents
         self._sites: dict[str, Site] = {}
         self._futures: list[Booking] = []
@@ -362,17 +362,17 @@ class Model:
             site.stopped.append(task)
             self._undo.append(site.stopped.pop)
             self._add(site.coming, task.reusable.scalars, 1)
-            if site.borrowed or unit in self.paused:
-                self._repay(site, cpus_of([task]), is_lender=unit in self.paused)
+            if site.borrowed or unit in self.lenders:
+                self._repay(site, cpus_of([task]), is_lender=unit in self.lenders)
             if site.future is not None and task.until_s > site.future.start_s:
                 self._add(site.future.slack, task.reusable.scalars, 1)
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)
-                self._add(node.paused, {"cpus": cpus_of([task])} if unit in self.paused else {}, -1)
+                self._add(node.lent, {"cpus": cpus_of([task])} if unit in self.lenders else {}, -1)
 
     def _repay(self, site: Site, cpus: int, *, is_lender: bool) -> None:
-        """Use a stopped task's CPUs to repay the CPUs borrowed from the agent's paused tasks."""
+        """Use a stopped task's CPUs to repay the CPUs borrowed from the agent's lending tasks."""
         repaid = min(cpus, site.borrowed)
         self._add(site.coming, {"cpus": repaid}, -1)
         self._set(site, "borrowed", site.borrowed - repaid)
@@ -381,31 +381,29 @@ class Model:
             self._set(site, "loan", max(0, site.loan - cpus + repaid))
 
     def recall(self, site: Site, cpus: int) -> None:
-        """Count an agent's paused tasks as running again. `site.spare` may become negative."""
+        """Count an agent's loans as ended. `site.spare` may become negative."""
         add(site.spare, {"cpus": -cpus})
         self.rules.lend(site.agent, -cpus)
 
-    def pause(self, unit: Unit, *, lends: bool) -> None:
-        """Simulate pausing a task or gang.
+    def lend(self, unit: Unit) -> None:
+        """Simulate that a task or gang lends its CPUs.
 
-        The freed CPUs first cover any CPU overcommitment on their agents. If `lends` is set, short
-        tasks may borrow the remaining CPUs.
+        The CPUs first cover any overcommitment on their agents. Short tasks may borrow the rest.
         """
-        self.paused[unit] = None
-        self._undo.append(partial(self.paused.pop, unit))
+        self.lenders[unit] = None
+        self._undo.append(partial(self.lenders.pop, unit))
         for task in unit.tasks:
             site, cpus = self.site(task.agent_id), cpus_of([task])
-            owed = min(cpus, max(0, -site.spare.get("cpus", 0)))
-            self._set(site, "loan", site.loan + (cpus if lends else owed))
-            self.borrow(site, owed)
+            self._set(site, "loan", site.loan + cpus)
+            self.borrow(site, min(cpus, max(0, -site.spare.get("cpus", 0))))
             for node in self.path(site.pool, task.framework_id, task.role):
-                self._add(node.paused, {"cpus": cpus}, 1)
+                self._add(node.lent, {"cpus": cpus}, 1)
 
     def borrow(self, site: Site, cpus: int) -> None:
-        """Move idle CPUs of paused tasks from `site.loan` to `site.spare`, for the next task.
+        """Move idle CPUs of lending tasks from `site.loan` to `site.spare`, for the next task.
 
         Only the moved CPUs count as free for quota. The CPUs left in `site.loan` cannot meet a
-        guarantee, because the paused tasks will resume.
+        guarantee, because the lenders will take them back.
         """
         self._lend(site, cpus)
         self._set(site, "loan", site.loan - cpus)

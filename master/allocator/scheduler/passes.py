@@ -1,6 +1,6 @@
 """Run one scheduling pass over all waiting tasks and gangs.
 
-For each, the pass tries free resources, then pausing or preempting other tasks, and finally booking
+For each, the pass tries free resources, then borrowing CPUs or preempting, and finally booking
 a later start. A pass has no side effects. Its result is the bookings and victims that the cluster
 should have now, which the caller reconciles with the previous result.
 """
@@ -24,9 +24,9 @@ from master.allocator.scheduler.entitlement import (
     units_within_share,
 )
 from master.allocator.scheduler.future import Booker
+from master.allocator.scheduler.lending import Lending
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.order import Item, Order
-from master.allocator.scheduler.pausing import Pauser
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemption, Preemptor
@@ -62,8 +62,8 @@ class Pass:
         self._policy = model.policy
         self._review_s = math.inf
         self._placer = Placer(model, vacancies)
-        self.pauser = Pauser(model, vacancies, is_enabled=preemption.victim_policy is not None)
-        self._room = RoomMaker(model, self._placer, self.pauser, self.preemptor)
+        self.lending = Lending(model, vacancies, is_enabled=preemption.victim_policy is not None)
+        self._room = RoomMaker(model, self._placer, self.lending, self.preemptor)
         self._booker = Booker(model, vacancies)
         # The frameworks that have had their turn in the fair-share order without declaring waiting
         # tasks. They get no bookings, but may still want an ordinary offer.
@@ -75,7 +75,7 @@ class Pass:
     @property
     def wake_s(self) -> float:
         """The earliest time at which a new pass could decide differently, if nothing changes."""
-        return min(self.preemptor.wake_s, self.pauser.wake_s, self._booker.wake_s, self._review_s)
+        return min(self.preemptor.wake_s, self.lending.wake_s, self._booker.wake_s, self._review_s)
 
     def run(self) -> None:
         """Serve all waiting tasks.
@@ -394,6 +394,6 @@ class Pass:
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:
-            verdict.limit_to_borrow_s = self.pauser.limit_to_borrow_s(wait, self._placer.fits)
+            verdict.could_borrow = self.lending.could_borrow(wait, self._placer.fits)
         if verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)

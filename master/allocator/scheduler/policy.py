@@ -113,11 +113,13 @@ class Policy:
             demand.
         impossible: The waiting requests that could never start.
         is_paused: Whether preemption is suspended.
+        allows_loans: Whether short tasks may borrow the CPUs of running tasks.
         is_hurried: Whether `Terms.is_prompt` is set for some role.
         reclaims_first: Whether a plan's consumer reclaims what it owns before it uses other pools.
     """
 
     is_paused = is_hurried = reclaims_first = False
+    allows_loans = True
 
     def __init__(
         self,

@@ -120,7 +120,7 @@ class Preemptor:
             return 0
         sites = model.sites_for(wait, dict.fromkeys(agent_ids))
         if wait.is_short and not (verdict.is_guaranteed or wait.paid):
-            # Skip agents with borrowed CPUs. A victim's CPUs would go to the paused tasks first,
+            # Skip agents with borrowed CPUs. A victim's CPUs would go to the lending tasks first,
             # and the waiting short task can borrow CPUs there within minutes anyway.
             sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)

@@ -12,7 +12,6 @@ from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
-from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
 
@@ -54,7 +53,11 @@ def describe(done: Pass, wait: Wait) -> str:
             "it can use only what busy GPUs leave of their agents' CPUs and memory, unless it asks "
             "for a GPU or the master runs with --no-filter-gpu-resources (gpu-only)"
         )
-    parts = [_own_reservation(done, wait), *_blocked(done, wait, verdict), _pausing_advice(verdict)]
+    parts = [
+        _own_reservation(done, wait),
+        *_blocked(done, wait, verdict),
+        _borrowing_advice(verdict),
+    ]
     return "; ".join(filter(None, parts))
 
 
@@ -70,16 +73,10 @@ def _own_reservation(done: Pass, wait: Wait) -> str:
     return f"its role's advance reservation {first.name!r} starts in {left}"
 
 
-def _pausing_advice(verdict: Verdict) -> str:
-    if not verdict.limit_to_borrow_s or "early" in verdict.refusals:
+def _borrowing_advice(verdict: Verdict) -> str:
+    if not verdict.could_borrow or "early" in verdict.refusals:
         return ""
-    if verdict.limit_to_borrow_s == MAX_PAUSING_LIMIT_S:
-        return "--time-limit 10m would start it now, by pausing other tasks"
-    left = format_duration(verdict.limit_to_borrow_s)
-    return (
-        f"a reservation or maintenance starts in {left}, and a shorter --time-limit than that "
-        "would start it now, by pausing other tasks"
-    )
+    return "--time-limit 10m would start it now, by borrowing CPUs from other tasks"
 
 
 def _never(done: Pass, wait: Wait) -> str:

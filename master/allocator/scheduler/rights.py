@@ -1,4 +1,4 @@
-"""Decide which running tasks (victims) may be preempted or paused for waiting work (the claimant).
+"""Decide which running tasks (victims) may be preempted or slowed for waiting work (the claimant).
 
 The rules prevent preemption loops. In each case, the victim has no right to preempt the claimant in
 return:
@@ -36,11 +36,11 @@ from master.allocator.scheduler.waits import Wait
 _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
 
 
-def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
-    """Return whether the short tasks of `wait` may pause the running task or gang `unit`.
+def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
+    """Return whether the short tasks of `wait` may borrow the CPUs of the task or gang `unit`.
 
-    `is_within` is true if `wait` is within its fair share or guarantee. A pause loses no work and
-    ends soon, so it is allowed even if the paused task's user falls below its fair share.
+    `is_within` is true if `wait` is within its fair share or guarantee. A loan loses no work and
+    ends soon, so it is allowed even if the lender's user falls below its fair share.
     """
     task = unit.first
     mine = pool.shares.path(*wait.contender.pair)
@@ -58,10 +58,7 @@ def may_pause(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bo
         > node.protected_share("cpus") * SHARE_TOLERANCE
         for node in theirs
     )
-    if is_above and any(node.units_within_guarantee(wait.size) for node in mine):
-        return True
-    is_fair = is_above and has_room(mine, wait)
-    return is_fair and model.policy.may_take_share(pool, wait, theirs[0], rounds_up=False)
+    return is_above and has_room(mine, wait)
 
 
 class Right(NamedTuple):

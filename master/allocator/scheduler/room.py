@@ -1,4 +1,4 @@
-"""Find resources for waiting tasks: use free resources, else pause tasks, else preempt tasks."""
+"""Find resources for waiting tasks: use free resources, else borrow CPUs, else preempt tasks."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from master.allocator.scheduler import topology
+from master.allocator.scheduler.lending import Lending
 from master.allocator.scheduler.model import Model
-from master.allocator.scheduler.pausing import Pauser
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemptor
@@ -22,7 +22,7 @@ class Request(NamedTuple):
 
     Attributes:
         most: The maximum number of tasks to place on free resources.
-        more: The maximum number of tasks to pause or preempt for. Ignored for a gang.
+        more: The maximum number of tasks to borrow or preempt for. Ignored for a gang.
         is_entitled: Whether the next task or gang is within its fair share or guarantee.
         is_reserved: Whether the search is on the agents of the role's advance reservation.
         has_room_elsewhere: Whether all of the waiting tasks would fit on free resources.
@@ -36,15 +36,17 @@ class Request(NamedTuple):
 
 
 class RoomMaker:
-    """A helper that finds resources for a task or gang by placing, pausing or preempting.
+    """A helper that finds resources for a task or gang by placing, borrowing or preempting.
 
     The helper also applies a gang's topology constraint, such as running on a single rack.
     """
 
-    def __init__(self, model: Model, placer: Placer, pauser: Pauser, preemptor: Preemptor) -> None:
+    def __init__(
+        self, model: Model, placer: Placer, lending: Lending, preemptor: Preemptor
+    ) -> None:
         self._model = model
         self._placer = placer
-        self._pauser = pauser
+        self._lending = lending
         self._preemptor = preemptor
 
     def make(self, wait: Wait, verdict: Verdict, request: Request, pools: Sequence[Pool]) -> int:
@@ -116,13 +118,13 @@ class RoomMaker:
             if not request.has_room_elsewhere:
                 placed += self._preemptor.evict(wait, verdict, more, pools)
             return placed
-        # Do not pause anything for tasks that would fit on resources that the framework declined.
-        borrowing = self._pauser.lend(wait, more - sum(verdict.declined.values()), pools)
+        # Do not borrow for tasks that would fit on resources that the framework declined.
+        borrowing = self._lending.lend(wait, more - sum(verdict.declined.values()), pools)
         if placed + borrowing >= wait.together:
             return placed + borrowing
         model.undo(mark)
         # Do not preempt if the tasks can borrow CPUs once the current preemptions finish. Waiting
         # takes about as long as a new preemption, and loses less work.
-        if not wait.paid and self._pauser.can_lend_later(wait, wait.together - placed, pools):
+        if not wait.paid and self._lending.can_lend_later(wait, wait.together - placed, pools):
             return placed
         return placed + self._preemptor.preempt(wait, verdict, more, pools)

@@ -68,7 +68,7 @@ class Scheduler:
         is_stale: Whether the cluster has changed since the last pass.
         wake_s: When the next pass is due even if nothing changes.
         due: The bookings to offer even if the framework declined earlier. The caller clears this.
-        pauses: The changes to paused tasks that the master has yet to fetch and clear.
+        pauses: The changes to loans that the master has yet to fetch and clear.
         lapses: The number of times that a framework left resources preempted for it unused.
     """
 
@@ -258,7 +258,7 @@ class Scheduler:
         exempt = {pair for pairs in self.preempting.values() for pair in pairs}
         preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
         done = Pass(model, self.vacancies, preemption)
-        done.pauser.begin()
+        done.lending.begin()
         # Tasks that are about to exit no longer count against their user's fair share.
         agent_ids = [*(each.agent_id for each in self.notices), *(n.task.agent_id for n in leaving)]
         for agent_id in dict.fromkeys(agent_ids):
@@ -272,10 +272,10 @@ class Scheduler:
         self.calendar = results.calendar_of(done)
         self.outlooks = results.outlooks_of(done, self.calendar)
         self.waiting_since_s = min((each.since_s for each in done.verdicts), default=math.inf)
-        # Keep the pause requests that the master has not fetched yet, because a transaction may
+        # Keep the new loans that the master has not fetched yet, because a transaction may
         # already have started tasks on the borrowed CPUs.
         self.pauses = {key: each for key, each in self.pauses.items() if each.until_s is not None}
-        self.pauses |= {(each.framework_id, each.task_id): each for each in done.pauser.changes()}
+        self.pauses |= {(each.framework_id, each.task_id): each for each in done.lending.changes()}
         units = done.model.units
         self._killed_s = units.killed_s
         if may_preempt:

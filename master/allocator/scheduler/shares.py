@@ -51,7 +51,7 @@ class Node:
             node may lose running tasks. Except in user nodes, `placed` omits the tasks for which an
             earlier pass preempted.
         want: The demand, including `held`.
-        paused: The CPUs in `held` that belong to paused tasks.
+        lent: The CPUs in `held` that belong to lending tasks.
         reserved: The total of a role's active and imminent advance reservations.
         protected: The amount that is safe from fair-share preemption, or None to use `share`. With
             past usage, this is the larger of the shares computed with and without it.
@@ -67,14 +67,14 @@ class Node:
     placed: dict[str, int] = field(default_factory=dict)
     want: dict[str, int] = field(default_factory=dict)
     share: dict[str, int] = field(default_factory=dict)
-    paused: dict[str, int] = field(default_factory=dict)
+    lent: dict[str, int] = field(default_factory=dict)
     reserved: Quantities = field(default_factory=dict)
     past: Quantities | None = None
     protected: Quantities | None = None
 
     def running(self, name: str) -> int:
-        """Return how much of a resource is held by tasks that have started and are not paused."""
-        return self.held.get(name, 0) - self.placed.get(name, 0) - self.paused.get(name, 0)
+        """Return how much of a resource is held by tasks that have started and are not lending."""
+        return self.held.get(name, 0) - self.placed.get(name, 0) - self.lent.get(name, 0)
 
     def protected_share(self, name: str) -> int:
         """Return how much of a resource the node may hold without being above its share."""

@@ -14,7 +14,7 @@ from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.waits import Wait
 
-# The maximum number of areas, such as racks, in which one scheduling pass tries to pause, preempt
+# The maximum number of areas, such as racks, in which one scheduling pass tries to borrow, preempt
 # or book for a gang.
 MAX_AREAS: Final = 16
 

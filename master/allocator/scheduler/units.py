@@ -55,19 +55,8 @@ class Unit:
         return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)
 
     @property
-    def is_paused(self) -> bool:
+    def is_lending(self) -> bool:
         return all(task.paused_since_s is not None for task in self.tasks)
-
-    @property
-    def has_paused_tasks(self) -> bool:
-        return any(task.paused_since_s is not None for task in self.tasks)
-
-    def paused_s(self, now_s: float) -> float:
-        """Return the total time spent paused. For a gang, return the longest of any member."""
-        return max(
-            task.paused_s + (0.0 if task.paused_since_s is None else now_s - task.paused_since_s)
-            for task in self.tasks
-        )
 
     def on(self, agent_id: str) -> list[Tenant]:
         return [task for task in self.tasks if task.agent_id == agent_id]

@@ -23,8 +23,7 @@ class Verdict:
         is_guaranteed: Whether a guarantee covers the whole task or gang.
         has_searched: Whether the search for victims is exhausted.
         refusals: Why running tasks were not preempted. See `Claim.obstacles`.
-        limit_to_borrow_s: A shorter time limit with which the task could start on paused tasks'
-            CPUs, if `explain` has found one.
+        could_borrow: Whether the task could borrow CPUs now, if it had a short time limit.
         future: One of the per-agent bookings for a future start, if a start was booked.
         turn: The position of `future` among the future bookings of the pass.
         ahead: Another request's future booking, on agents that these tasks could use.
@@ -38,7 +37,7 @@ class Verdict:
     is_guaranteed: bool = False
     has_searched: bool = False
     refusals: set[str] = field(default_factory=set)
-    limit_to_borrow_s: float = 0.0
+    could_borrow: bool = False
     victims: list[Choice] = field(default_factory=list)
     future: Booking | None = None
     turn: int = 0
@@ -49,5 +48,5 @@ class Verdict:
         """Copy the reasons for waiting from the verdict of an equivalent blocked request."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
-        self.limit_to_borrow_s = same.limit_to_borrow_s
+        self.could_borrow = same.could_borrow
         self.ahead = same.future or same.ahead

@@ -12,7 +12,7 @@ from master.allocator.quantities import Quantities, add, covers
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Need, Tenant
-from mesos_py.model.task_units import MAX_PAUSING_LIMIT_S
+from mesos_py.model.task_units import MAX_SHORT_LIMIT_S
 from mesos_py.resources import Resources
 
 # How long the allocator ignores a `Need` after its framework has left booked resources unused.
@@ -111,8 +111,8 @@ class Wait:
 
     @property
     def is_short(self) -> bool:
-        """Whether the tasks' time limit is short enough that other tasks may be paused for them."""
-        return (self.need.max_task_s or math.inf) <= MAX_PAUSING_LIMIT_S
+        """Whether the tasks' time limit is short enough to borrow the CPUs of other tasks."""
+        return (self.need.max_task_s or math.inf) <= MAX_SHORT_LIMIT_S
 
     @property
     def keeps_booking(self) -> bool:

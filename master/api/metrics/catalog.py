@@ -134,13 +134,10 @@ REVOCATION: Final = {
         "Work lost to preemption: the resources of preempted tasks, except services, multiplied by "
         "how long they had run. Divide by 3600 for resource hours"
     ),
-    "tasks_paused": "Tasks that are paused now",
-    "lent_cpus": "CPUs of paused tasks, which other tasks may use meanwhile",
-    "pauses_total{stage}": (
-        "Pauses that have begun or ended. Of those that ended, some failed on the agent, and some "
-        "expired with their lease"
-    ),
-    "paused_seconds_total": "Length of the pauses that have ended",
+    "tasks_paused": "Tasks that are lending their CPUs now",
+    "lent_cpus": "CPUs of lending tasks, which other tasks may use meanwhile",
+    "pauses_total{stage}": "CPU loans that have begun or ended. An expired loan ended at its bound",
+    "paused_seconds_total": "Length of the CPU loans that have ended",
     "guarantees_told_total": "Guarantee changes sent to schedulers",
     "cell_watchers": "Schedulers that watch the cell state",
     "cell_updates_total": "Cell state updates sent to schedulers",

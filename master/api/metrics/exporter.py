@@ -76,7 +76,7 @@ def families(c: Cluster, step_failures: int, now: Now) -> list[Metric]:
         *unlabelled(gauges(c, step_failures, now)),
         *_counter_families(c),
         _lost_work(c),
-        *unlabelled({"paused_seconds_total": c.paused_seconds}),
+        *unlabelled({"paused_seconds_total": c.lent_seconds}),
         *agent_families(c),
         *capacity_families(c),
         *demand_families(c),

@@ -29,7 +29,7 @@ def time_info(now: Now) -> pb.TimeInfo:
 def task_message(task: Task, now_s: float = -math.inf) -> pb.Task:
     """Convert a task to its API message.
 
-    `now_s` is the monotonic time. If it is omitted, a current pause is reported as just begun.
+    `now_s` is the monotonic time. If it is omitted, a current loan is reported as just begun.
     """
     message = pb.Task()
     if task.extras is not None:
@@ -47,8 +47,8 @@ def task_message(task: Task, now_s: float = -math.inf) -> pb.Task:
     if task.update_state is not None:
         message.status_update_state = task.update_state
         message.status_update_uuid = task.update_uuid
-    if task.pause is not None:
-        message.pause.CopyFrom(task.pause.describe(now_s))
+    if task.loans is not None:
+        message.pause.CopyFrom(task.loans.describe(now_s))
     if task.short:
         message.short = True
     if task.revocation_cost is not None:

@@ -55,7 +55,7 @@ def _row(c: Cluster, task: Task) -> Json:
     framework = find_framework(c, task.framework_id)
     notes: list[str] = []
     if framework is not None and not is_terminal(task.state):
-        notes += map(wording.sentence, explain.pause_findings(task))
+        notes += map(wording.sentence, explain.loan_findings(task))
         notes += map(wording.sentence, explain.task_connection_findings(c, framework, task))
     if task.statuses and task.state not in (TASK_RUNNING, TASK_FINISHED):
         latest = task.statuses[-1]
@@ -69,7 +69,7 @@ def _row(c: Cluster, task: Task) -> Json:
         "framework": framework_ref(c, task.framework_id),
         "agent": agent_ref(c, task.agent_id),
         "role": task.role,
-        "state": "PAUSED" if task.is_paused else short_name(task.state),
+        "state": "LENDING" if task.is_lending else short_name(task.state),
         "ended": task.ended_wall_s,
         "started": task.launched_wall_s,
         "active": not is_terminal(task.state),

@@ -11,7 +11,7 @@ from typing import Final
 
 from master.core.agents import draining, registry_record
 from master.core.agents.registry_record import is_gone
-from master.core.offers import inverse_offers, offer_lifecycle, operation_status, pauses, revocation
+from master.core.offers import inverse_offers, loans, offer_lifecycle, operation_status, revocation
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, ExpectedAgent, Framework, Task
@@ -355,8 +355,7 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
     for framework_id, task_id in sorted(agent.tasks):
         framework = c.frameworks[framework_id]
         task = framework.tasks[task_id]
-        if task.pause is not None:
-            pauses.agent_lost(c, task, now)
+        loans.end_loan(c, task, now)
         if is_terminal(task.state):
             resend_terminal_state(c, framework, task, now)
             c.complete(framework, task, now)

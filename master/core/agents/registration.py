@@ -367,7 +367,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.caller(admission.link).record("register_agent", agent=agent_id, hostname=info.hostname)
     c.agent_of_link[admission.link] = agent_id
     agent.stream_attempt = admission.stream_attempt
-    agent.pings_unanswered, agent.can_pause = 0, call.can_pause
+    agent.pings_unanswered, agent.can_lend = 0, call.slows_lenders
     agent.can_signal = call.can_signal
     # The agent may have restarted with sampling turned off.
     agent.network = None

@@ -11,7 +11,7 @@ import math
 from master.core.agents import ownership
 from master.core.agents.report import Report, container_of
 from master.core.frameworks.framework_lifecycle import failover_s, send_shutdown
-from master.core.offers import operation_status, pauses
+from master.core.offers import loans, operation_status
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
@@ -89,9 +89,9 @@ def charges(
 def max_overdraft(
     c: Cluster, agent_id: str, report: Report, charged: dict[Holder, Resources]
 ) -> int:
-    """Return by how many thousandths of CPUs pausing may have overcommitted an agent.
+    """Return by how many thousandths of CPUs loans may have overcommitted an agent.
 
-    Every pausable task counts, even if it is running now. The task may have resumed while another
+    Every pausable task counts, even if it is not lending. A loan may have ended while another
     task still uses the CPUs that it lent.
     """
     milli = 0
@@ -303,7 +303,7 @@ def _merge_task(
     if task_id in framework.early_kills and not is_terminal(task.state):
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
         task.has_long_grace = True  # Provisional; `send_kill` below sets the real value.
-    pauses.on_reported(c, task, item, now)
+    loans.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s
         task.ended_wall_s = task.ended_wall_s or _reported_end_s(item)
@@ -321,7 +321,7 @@ def _merge_task(
         if task.statuses and task.statuses[-1].state in (TASK_UNREACHABLE, TASK_LOST):
             # Listings show the latest status, which must no longer say that the task is lost.
             master_updates.add_to_history(c, task, item.statuses[-1] if item.statuses else status)
-        master_updates.add_pause(status, task, now)
+        master_updates.add_loans(status, task, now)
         master_updates.send(c, framework, status)
     if task.kill_pending:
         kills.send_kill(c, task, task.pending_kill)
@@ -354,7 +354,7 @@ def _drop_undelivered(c: Cluster, framework: Framework, task: Task, now: Now) ->
     One such case is an agent that still reports the end of an older task with the same ID: the
     acknowledgement was lost with the stream, and so was the launch that followed it.
     """
-    pauses.end_loan(c, task, now)
+    loans.end_loan(c, task, now)
     task.state = master_updates.for_framework(framework, TASK_DROPPED)
     status = master_updates.master_status(
         task.task_id,
@@ -446,7 +446,7 @@ def _reconcile_missing(c: Cluster, agent: Agent, report: Report, now: Now) -> No
     for framework_id, task_id in sorted(agent.tasks - report.tasks.keys()):
         framework = c.frameworks[framework_id]
         task = framework.tasks[task_id]
-        pauses.end_loan(c, task, now)
+        loans.end_loan(c, task, now)
         if is_terminal(task.state):
             resend_terminal_state(c, framework, task, now)
             c.complete(framework, task, now)

@@ -200,10 +200,9 @@ class Room:
 
 
 def _left_s(task: Task, now: Now) -> float:
-    """Return the longest time until a task ends, assuming that its pause runs its full length."""
-    pause = task.pause
-    paused_s = 0.0 if pause is None else pause.current_s(math.inf)
-    return task.until_s + paused_s - now.monotonic_s
+    """Return the longest time until a task ends, assuming that its loan runs its full length."""
+    lent_s = 0.0 if task.loans is None else task.loans.current_s(math.inf)
+    return task.until_s + lent_s - now.monotonic_s
 
 
 def _beyond(held: list[Obstacle], role: str, booked: Mapping[str, int]) -> list[Obstacle]:

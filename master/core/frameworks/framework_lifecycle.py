@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from master.core.frameworks import rights, standbys
-from master.core.offers import inverse_offers, offer_lifecycle, operation_status, pauses, revocation
+from master.core.offers import inverse_offers, loans, offer_lifecycle, operation_status, revocation
 from master.core.roles import guarantees, needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
@@ -484,9 +484,8 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
         send_shutdown(c, c.agents[agent_id], framework_id)
         leftovers.watch(c, agent_id, now)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
-        # End any pause in the master's records, because the agent resumes a task in order to kill
-        # it.
-        pauses.end_loan(c, task, now)
+        # The agent gives a stopping task its CPUs back without being told.
+        loans.end_loan(c, task, now)
         if is_charged := c.ledger.allocation(task.agent_id, task.holder) is not None:
             c.linger(task.agent_id, task.holder)
         if is_terminal(task.state):

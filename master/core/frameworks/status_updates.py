@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from master.core.frameworks.framework_lifecycle import send_shutdown
-from master.core.offers import pauses
+from master.core.offers import loans
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
@@ -74,7 +74,7 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
         if task.update_state in TERMINAL and state not in TERMINAL:
             # The framework has already seen a terminal state.
             drop_reason = "update-after-the-end"
-        raw = raw if task.pause is None else _with_pause(status, task, now)
+        raw = raw if task.loans is None else _with_loans(status, task, now)
     elif framework_id in agent.reused_ids:
         drop_reason = "update-of-earlier-owner"
     if drop_reason:
@@ -89,11 +89,11 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
     c.counters["updates_forwarded"] += 1
 
 
-def _with_pause(status: pb.TaskStatus, task: Task, now: Now) -> bytes:
-    """Serialize a status with the task's pause state, which schedulers expect in every update."""
+def _with_loans(status: pb.TaskStatus, task: Task, now: Now) -> bytes:
+    """Serialize a status with the task's loans, which schedulers expect in every update."""
     copy = pb.TaskStatus()
     copy.CopyFrom(status)
-    master_updates.add_pause(copy, task, now)
+    master_updates.add_loans(copy, task, now)
     return copy.SerializeToString()
 
 
@@ -124,10 +124,10 @@ def apply(
         task.released_wall_s = task.released_wall_s or now.wall_s
         # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
-        if task.pause is not None:
+        if task.loans is not None:
             # This must follow `release`. Otherwise `end_loan` would take back the CPUs that the
-            # paused task had lent, and needlessly rescind the offers that contain them.
-            pauses.end_loan(c, task, now)
+            # lending task had lent, and needlessly rescind the offers that contain them.
+            loans.end_loan(c, task, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
         if state in _RETURNED and state != task.update_state and status.not_on_agent:
             c.counters["launches_returned"] += 1
@@ -242,7 +242,7 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
     if is_terminal(task.state):
         return
     preemption.mark_if_revoked(c, task)
-    pauses.resume(c, task, now)
+    loans.recall(c, task, now)
     send_kill(c, task, policy)
 
 

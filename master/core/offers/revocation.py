@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from master.core.offers import offer_lifecycle, pauses
+from master.core.offers import loans, offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework, Task
@@ -245,7 +245,7 @@ def _enforce(c: Cluster, revocation: ActiveRevocation, pool: dict[str, int], now
             continue
         if task.is_terminating or not missing & task.resources.scalars.keys():
             continue
-        pauses.resume(c, task, now)
+        loans.recall(c, task, now)
         _kill(c, revocation, task)
         pending = True
         for name, milli in task.resources.scalars.items():

@@ -77,7 +77,7 @@ def sample(c: Cluster, _: str, now: Now) -> None:
 
 
 def _held(c: Cluster) -> dict[Owner, Counter[str]]:
-    """Sum what tasks and executors hold, without the CPUs of paused tasks, by role and user."""
+    """Sum what tasks and executors hold, without the CPUs of lending tasks, by role and user."""
     by_pair = {pair: Counter(amounts) for pair, amounts in c.ledger.held_by_framework().items()}
     for offer in c.offers.values():
         if scalars := offer.resources.plain.scalars:

@@ -218,8 +218,8 @@ class Cluster:
         # A defaultdict is faster to increment than a `Counter`. Read with `get`, because indexing
         # creates an entry that is exported as a metric.
         self.counters: defaultdict[str, int] = defaultdict(int)
-        # The total duration of the task pauses that have ended since this master became leader.
-        self.paused_seconds = 0.0
+        # The total duration of the CPU loans that have ended since this master became leader.
+        self.lent_seconds = 0.0
         # By role, including offers to removed frameworks.
         self.offer_stats: dict[str, OfferStats] = {}
         self.allocation = AllocationClock()

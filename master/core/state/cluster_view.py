@@ -7,14 +7,14 @@ from typing import Final
 
 from master.core.state.ledger import Ledger
 from master.core.state.records import Agent, Framework, Offer, Task
-from master.core.state.task_pause import PauseState
 from mesos_py.allocation import Tenant
+from mesos_py.model.loans import Loans
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI
 
-_NEVER_PAUSED: Final = PauseState()
+_NO_LOANS: Final = Loans()
 
 
 class TenantLedger(Ledger):
@@ -131,15 +131,15 @@ class TenantLedger(Ledger):
         """Describe a task for the allocator.
 
         Every scheduling pass reads the result, so it is cached in `task.tenant`. Code that changes
-        the task's pause state must clear that cache.
+        the task's loans must clear that cache.
         """
-        unit, known, pause = task.unit, task.tenant, task.pause or _NEVER_PAUSED
+        unit, known, loans = task.unit, task.tenant, task.loans or _NO_LOANS
         # A task that is being killed no longer counts for its service or gang, and has no more work
         # to lose.
         is_stopping = task.kill_pending and task.has_long_grace
         if is_stopping:
             unit = unit._replace(gang="", service="", min_ready=0)
-        can_pause = unit.pausable and task.can_pause_on(self._agents[task.agent_id])
+        can_pause = unit.pausable and task.can_lend_on(self._agents[task.agent_id])
         is_constant = missing is EMPTY and not unit.service
         if (
             known is not None
@@ -164,9 +164,10 @@ class TenantLedger(Ledger):
             unit=unit,
             ready=not unit.service or _is_ready(task),
             can_pause=can_pause,
-            paused_s=pause.ended_s,
-            paused_since_s=pause.since_s,
-            resumes_s=pause.resumes_s,
+            paused_s=loans.ended_s,
+            paused_since_s=loans.since_s,
+            resumes_s=loans.until_s,
+            recent_loans=loans.recent,
         )
         task.tenant = found if is_constant else None
         return found

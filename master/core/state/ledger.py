@@ -6,7 +6,7 @@ Every method preserves this invariant for each agent, and `check` verifies it:
 
 The total excludes what is withheld because the agent's devices are unavailable.
 
-A paused task stays allocated, and its unreserved CPUs are `lent`: they also count as free. If the
+A lending task stays allocated, and its unreserved CPUs are `lent`: they also count as free. If the
 task resumes while other tasks still use them, the agent is `overdrawn` by those CPUs. CPUs that
 become free repay the overdraft first, so `free` is never negative.
 
@@ -74,7 +74,7 @@ class Row:
     # removed so far, since only free resources can be removed.
     unavailable: Mapping[str, int] | None = None
     withheld: Resources = EMPTY
-    # The CPU overcommitment in thousandths. It arises when a paused task resumes while other tasks
+    # The CPU overcommitment in thousandths. It arises when a loan ends while other tasks
     # still use its CPUs.
     overdrawn: int = 0
 
@@ -107,7 +107,7 @@ class Ledger:
         # (framework, role) -> its non-empty entries of the three tables above.
         self._accounts: dict[tuple[str, str], tuple[dict[str, int], ...]] = {}
         self._cluster: dict[str, int] = {}
-        # Agent ID -> paused task -> the thousandths of CPUs that it lends.
+        # Agent ID -> lending task -> the thousandths of CPUs that it lends.
         self._loans: dict[str, dict[Holder, int]] = {}
         # Initial version of new rows. A returning agent must not reuse an earlier version.
         self._first_version = 0
@@ -136,7 +136,7 @@ class Ledger:
     def held_in_total(self) -> dict[str, int]:
         """Sum the offered and allocated resources of the whole cluster.
 
-        The CPUs of a paused task count only while they are offered to or used by other work. Takes
+        The CPUs of a lending task count only while they are offered to or used by other work. Takes
         time linear in the number of roles and agents.
         """
         found: dict[str, int] = {}
@@ -179,11 +179,11 @@ class Ledger:
         return row.free + self.offered(agent_id) if row.offered else row.free
 
     def loans(self) -> Mapping[str, Mapping[Holder, int]]:
-        """Return the thousandths of CPUs that each paused task lends, by agent."""
+        """Return the thousandths of CPUs that each lending task lends, by agent."""
         return self._loans
 
     def lent(self, agent_id: str) -> int:
-        """Return the thousandths of CPUs that an agent's paused tasks lend."""
+        """Return the thousandths of CPUs that an agent's lending tasks lend."""
         return sum(self._loans.get(agent_id, {}).values())
 
     def overdrawn(self, agent_id: str) -> int:
@@ -256,7 +256,7 @@ class Ledger:
     ) -> None:
         """Add or replace an agent's entry, with its total resources and allocations.
 
-        Any record of CPUs lent by paused tasks is cleared. Raises Conflict, without changing state,
+        Any record of lent CPUs is cleared. Raises Conflict, without changing state,
         if the agent has offers or is overallocated by more than `max_overdraft` thousandths of
         CPUs.
         """
@@ -444,7 +444,7 @@ class Ledger:
     # --- Loans -----------------------------------------------------------------------------------
 
     def lend(self, agent_id: str, holder: Holder) -> None:
-        """Add the unreserved CPUs of a paused task to the free pool. Idempotent."""
+        """Add the unreserved CPUs of a lending task to the free pool. Idempotent."""
         row = self._row(agent_id)
         milli = row.allocated[holder].scalars.get("cpus", 0)
         loans = self._loans.setdefault(agent_id, {})
@@ -455,7 +455,7 @@ class Ledger:
             self.touch(agent_id)
 
     def recall(self, agent_id: str, holder: Holder) -> bool:
-        """Take back the CPUs that a paused task lent, or return False if it lent none.
+        """Take back the CPUs that a lending task lent, or return False if it lent none.
 
         Any of these CPUs that are still in use are added to the agent's `overdrawn` amount.
         """
@@ -471,9 +471,11 @@ class Ledger:
         return True
 
     def require_convertible(self, agent_id: str, conversion: Conversion) -> None:
-        """Raise Conflict if a reservation could take CPUs that a paused task needs back."""
+        """Raise Conflict if a reservation could take CPUs that a lending task needs back."""
         if agent_id in self._loans and "cpus" in conversion.consumed.scalars:
-            text = "cpus cannot be reserved while a task on the agent is paused; try again later"
+            text = (
+                "cpus cannot be reserved while a task on the agent lends its own; try again later"
+            )
             raise Conflict(text, agent=agent_id, field="cpus")
 
     # --- Changes ---------------------------------------------------------------------------------

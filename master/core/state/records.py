@@ -19,13 +19,14 @@ from master.core.state import encoded_events
 from master.core.state.ledger import Holder
 from master.core.state.offer_timeout import OfferTimeout
 from master.core.state.status_history import StatusHistory
-from master.core.state.task_pause import PauseState
 from mesos_py.allocation import Grant, Need, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
 from mesos_py.model.job_requests import JOB_LABEL
+from mesos_py.model.loans import Loans
 from mesos_py.model.precedence import precedence_of
 from mesos_py.model.stopping import grace_of
+from mesos_py.model.task_devices import has_devices
 from mesos_py.model.task_states import TASK_RUNNING, TASK_STAGING, TaskState, is_terminal
 from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.model.whole_cores import has_whole_cores
@@ -78,8 +79,8 @@ class Task:
     # When the task ended or became unreachable. Unlike `ended_wall_s`, this time is on the master's
     # clock.
     released_wall_s: float | None = None
-    # None if the task has never been paused.
-    pause: PauseState | None = None
+    # None if the task has never lent its CPUs.
+    loans: Loans | None = None
     # The cached value of `unit`, which the allocator reads for every preemption candidate.
     _unit: UnitLabels | None = None
     # The cached description of this task for the allocator.
@@ -143,27 +144,27 @@ class Task:
     def until_s(self) -> float:
         """The monotonic time at which the task reaches its time limit, or infinity.
 
-        Pauses that have ended postpone the limit. The current pause does not count yet.
+        Loans that have ended postpone the limit. The current loan does not count yet.
         """
         if self.extras is None or self.launched_s == -math.inf:
             return math.inf
-        paused_s = 0.0 if self.pause is None else self.pause.ended_s
-        return self.launched_s + paused_s + time_limit_s(self.extras)
+        lent_s = 0.0 if self.loans is None else self.loans.ended_s
+        return self.launched_s + lent_s + time_limit_s(self.extras)
 
     @property
-    def is_paused(self) -> bool:
-        return self.pause is not None and self.pause.since_s is not None
+    def is_lending(self) -> bool:
+        return self.loans is not None and self.loans.since_s is not None
 
-    def can_pause_on(self, agent: Agent) -> bool:
-        """Return whether the task allows pausing, and its agent can pause it now."""
+    def can_lend_on(self, agent: Agent) -> bool:
+        """Return whether the task may lend its CPUs, and its agent can slow it now."""
         return (
             self.unit.pausable
             and not self.unit.service
             and self.state == TASK_RUNNING
             and self.executor_id is None
             and not self.kill_pending
-            and (self.pause is None or not self.pause.has_failed)
-            and agent.can_pause
+            and not has_devices(self.resources)
+            and agent.can_lend
             and not agent.is_preempting
             and agent.link is not None
             and not agent.leaving
@@ -181,7 +182,7 @@ class Task:
 def _unit_of(extras: pb.Task) -> UnitLabels:
     unit = unit_labels(extras.labels)
     if unit.pausable and has_whole_cores(extras.labels):
-        # Pausing would be useless, because no other task could use this task's exclusive cores.
+        # A loan would be useless, because no other task could use this task's exclusive cores.
         unit = unit._replace(pausable=False)
     job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
     # Treat a job's task without a `need` label as a service. mesos-py 0.3.0 did not label services,
@@ -600,12 +601,11 @@ class Agent:
     # The messages of the agent's failing health checks, by check name.
     problems: dict[str, str] = field(default_factory=dict)
     devices: tuple[Device, ...] = ()
-    # Whether the agent handles PAUSE_TASK. `pause_sequence` numbers those events.
-    can_pause: bool = False
+    # Whether the agent slows a task on PAUSE_TASK.
+    can_lend: bool = False
     can_signal: bool = False
-    pause_sequence: int = 0
-    # Whether a transaction is waiting for preempted tasks on this agent to exit. Pausing those
-    # tasks would give their CPUs to other work.
+    # Whether a transaction is waiting for preempted tasks on this agent to exit. A loan would
+    # give their CPUs to other work.
     is_preempting: bool = False
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None

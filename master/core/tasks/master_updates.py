@@ -46,10 +46,10 @@ def set_unreachable_time(status: pb.TaskStatus, agent: Agent) -> None:
         status.unreachable_time.nanoseconds = int(agent.unreachable.wall_s * 1e9)
 
 
-def add_pause(status: pb.TaskStatus, task: Task, now: Now) -> None:
-    """Set the `pause` of a TASK_RUNNING status if the task is or has been paused."""
-    if task.pause is not None and status.state == TASK_RUNNING:
-        status.pause.CopyFrom(task.pause.describe(now.monotonic_s))
+def add_loans(status: pb.TaskStatus, task: Task, now: Now) -> None:
+    """Set the `pause` of a TASK_RUNNING status if the task lends or has lent its CPUs."""
+    if task.loans is not None and status.state == TASK_RUNNING:
+        status.pause.CopyFrom(task.loans.describe(now.monotonic_s))
 
 
 def send(c: Cluster, framework: Framework, status: pb.TaskStatus) -> bool:

@@ -46,7 +46,7 @@ def count_loss(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
     labels = task.extras.labels if task.extras is not None else pb.Labels()
     if task.launched_wall_s and task.released_wall_s and loses_work(status, labels):
         ran_s = max(0.0, task.released_wall_s - task.launched_wall_s)
-        paused_s = 0.0 if task.pause is None else min(ran_s, task.pause.ended_s)
+        paused_s = 0.0 if task.loans is None else min(ran_s, task.loans.ended_s)
         lost = c.revocations.lost_seconds
         for name, milli in task.resources.plain.scalars.items():
             held_s = ran_s - paused_s if name == "cpus" else ran_s

@@ -83,21 +83,21 @@ def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -
     _send_known(c, framework, task, task.reported_state, now)
 
 
-def send_pause(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
-    """Tell a scheduler that its task has been paused or resumed, or that the pause failed.
+def send_loans(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
+    """Tell a scheduler that its task has begun or stopped lending its CPUs.
 
     The update repeats the latest health and container status. Nothing is sent before the agent's
-    own TASK_RUNNING update, because that update will include the pause state.
+    own TASK_RUNNING update, because that update will include the loan.
     """
-    if task.pause is None or not task.state == task.reported_state == TASK_RUNNING:
+    if task.loans is None or not task.state == task.reported_state == TASK_RUNNING:
         return
-    event = "Paused" if task.is_paused else "Pause failed" if task.pause.has_failed else "Resumed"
+    event = "Lending its CPUs" if task.is_lending else "Has its CPUs back"
     status = pb.TaskStatus(
         task_id=pb.TaskID(value=task.task_id),
         agent_id=pb.AgentID(value=task.agent_id),
         state=TASK_RUNNING,
         source=pb.TaskStatus.SOURCE_MASTER,
-        message=f"{event}: {task.pause.message}".removesuffix(": "),
+        message=f"{event} {task.loans.message}".rstrip(),
         timestamp=now.wall_s,
     )
     for earlier in task.statuses:
@@ -106,7 +106,7 @@ def send_pause(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
         for name in ("check_status", "container_status", "executor_id", "labels"):
             if earlier.HasField(name):
                 getattr(status, name).CopyFrom(getattr(earlier, name))
-    master_updates.add_pause(status, task, now)
+    master_updates.add_loans(status, task, now)
     master_updates.send(c, framework, status)
 
 
@@ -146,7 +146,7 @@ def _send_known(
             status.check_status.CopyFrom(latest.check_status)
         if latest.HasField("container_status"):
             status.container_status.CopyFrom(latest.container_status)
-    master_updates.add_pause(status, task, now)
+    master_updates.add_loans(status, task, now)
     return master_updates.send(c, framework, status)
 
 

@@ -178,7 +178,7 @@ class Planner:
             self.gate.release(agent_id, tenant)
         wanted = needed
         if "cpus" in needed.scalars:
-            # Freed CPUs go first to paused tasks and to any overcommitment, so preempt enough to
+            # Freed CPUs go first to lending tasks and to any overcommitment, so preempt enough to
             # cover those CPUs too.
             wanted = needed + claims.overdraft + _cpus(self._c.ledger.lent(agent_id))
         if self._call.preempt and not available.contains(wanted):
@@ -221,7 +221,7 @@ class Planner:
             if tenant.precedence < self._call.precedence
             and tenant.resources.scalars
             and not tenant.short
-            # Killing a paused task frees no CPUs, because they are already free or lent out.
+            # Killing a lending task frees no CPUs, because they are already free or lent out.
             and tenant.paused_since_s is None
             and (tenant.framework_id, tenant.task_id) not in taken
         ]

@@ -98,7 +98,7 @@ def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
     metavar="AGENTS START DURATION",
     help="Take agents down as scheduled, such as: machine-0,machine-1 2h 30m. Repeatable.",
 )
-@click.option("--no-pause", is_flag=True, help="Compare with a cluster that never pauses tasks.")
+@click.option("--no-pause", is_flag=True, help="Compare with a cluster that never lends CPUs.")
 @click.option(
     "--scheduler",
     type=click.Choice(["jobs", "queue"]),
@@ -117,7 +117,7 @@ def command(
 ) -> int:
     """Replay TRACE on the real master and job scheduler in virtual time.
 
-    Reports waits and utilization by role, and turnaround, kills, lost work and pauses by user.
+    Reports waits and utilization by role, and turnaround, kills, lost work and CPU loans by user.
 
     TRACE is the output of `mesos-py tasks --all --json` or Slurm's `sacct -P`, a Standard Workload
     Format file, or a CSV file. CSV needs the fields submit, duration or end, and cpus or gpus, and

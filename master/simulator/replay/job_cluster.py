@@ -117,19 +117,16 @@ class Launch(NamedTuple):
 
 
 class Workload(Protocol):
-    """The simulated task processes, which the simulated agents start, pause and stop."""
+    """The simulated task processes, which the simulated agents start, slow and stop."""
 
-    def launched(self, launch: Launch, task: pb.TaskInfo) -> None:
-        """Handle a task that has started."""
+    def launched(self, launch: Launch, task: pb.TaskInfo) -> float:
+        """Handle a task that has started. Return the time to add to its limit."""
 
     def kill(self, task_id: str) -> bool:
         """Stop a task. Return False if it has ended, or is about to end by itself."""
 
-    def pause(self, task_id: str, lease_s: float) -> pb.TaskPause | None:
-        """Pause a task, or resume the task if `lease_s` is 0.
-
-        Returns the task's pause state, or None if the task has ended.
-        """
+    def lend(self, task_id: str, seconds: float) -> None:
+        """Begin a task's CPU loan, or end the loan if `seconds` is 0."""
 
     def lose(self, link: int) -> None:
         """Stop the tasks of an agent that has shut down."""
@@ -165,8 +162,6 @@ class JobCluster:
         self._loop, self._scenario, self._workload = loop, scenario, workload
         self._numbers = itertools.count(1)
         self._agent_ids: dict[int, str] = {}
-        # The sequence number of the latest PAUSE_TASK message for each paused task.
-        self._sequences: dict[str, int] = {}
         # Maps from the job scheduler's stream numbers to the master's link numbers, and back.
         self._links: dict[int, int] = {}
         self._streams: dict[int, int] = {}
@@ -210,7 +205,7 @@ class JobCluster:
 
     def _add_agent(self, number: int) -> None:
         scenario, call = self._scenario, agent_pb2.Call(type=agent_pb2.Call.REGISTER)
-        call.register.can_pause = scenario.can_pause
+        call.register.slows_lenders = scenario.can_pause
         call.register.protocol_version = self.core.cluster.options.protocol_version
         info = call.register.agent_info
         info.hostname, info.port = hostname(number), 5051
@@ -284,11 +279,6 @@ class JobCluster:
         self._report(launch, TASK_FINISHED)
         self._master_alarm.set(self._loop.now_s)
 
-    def end_lease(self, launch: Launch) -> None:
-        """Resume a task whose pause has expired because the master did not extend it."""
-        self._set_pause(launch, 0.0, self._sequences[launch.task_id])
-        self._master_alarm.set(self._loop.now_s)
-
     # --- The two cores ---------------------------------------------------------------------------
 
     def _run_pending(self) -> None:
@@ -334,34 +324,19 @@ class JobCluster:
         framework_id = command.framework_info.id.value
         for task in command.tasks:
             launch = Launch(link, framework_id, task.task_id.value)
-            self._workload.launched(launch, task)
-            self._report(launch, TASK_RUNNING)
+            self._report(launch, TASK_RUNNING, extra_s=self._workload.launched(launch, task))
 
     def _kill(self, link: int, command: agent_pb2.Event.KillTask) -> None:
         launch = Launch(link, command.framework_id.value, command.task_id.value)
         if self._workload.kill(launch.task_id):
             self._report(launch, TASK_KILLED, command)
 
-    def _pause(self, link: int, command: agent_pb2.Event.PauseTask) -> None:
-        launch = Launch(link, command.framework_id.value, command.task_id.value)
-        self._set_pause(launch, command.seconds, command.sequence)
-
-    def _set_pause(self, launch: Launch, lease_s: float, sequence: int) -> None:
-        self._sequences.pop(launch.task_id, None)
-        if (pause := self._workload.pause(launch.task_id, lease_s)) is None:
-            return
-        if pause.paused:
-            self._sequences[launch.task_id] = sequence
-        update = agent_pb2.Call.UpdatePause(pause=pause, sequence=sequence)
-        update.framework_id.value, update.task_id.value = launch.framework_id, launch.task_id
-        call = agent_pb2.Call(type=agent_pb2.Call.UPDATE_PAUSE, update_pause=update)
-        self.core.agent_call(launch.link, call, self.now())
-
     def _report(
         self,
         launch: Launch,
         state: TaskState.ValueType,
         cause: agent_pb2.Event.KillTask | None = None,
+        extra_s: float = 0.0,
     ) -> None:
         call = agent_pb2.Call(type=_UPDATE)
         update = call.update
@@ -369,6 +344,8 @@ class JobCluster:
         update.framework_id.value, status.task_id.value = launch.framework_id, launch.task_id
         status.agent_id.value, status.uuid = self._agent_ids[launch.link], self._uuid()
         status.state = update.latest_state = state
+        if extra_s:
+            status.extra_seconds = extra_s
         if cause is not None and cause.message:
             status.reason, status.message = cause.reason, cause.message
         self.core.agent_call(launch.link, call, self.now())
@@ -387,7 +364,8 @@ class JobCluster:
         elif event.HasField("kill_task"):
             self._pending.append(partial(self._kill, link, event.kill_task))
         elif event.HasField("pause_task"):
-            self._pending.append(partial(self._pause, link, event.pause_task))
+            order = event.pause_task
+            self._pending.append(partial(self._workload.lend, order.task_id.value, order.seconds))
         elif event.type == agent_pb2.Event.SHUTDOWN:
             self._pending.append(partial(self._workload.lose, link))
         elif event.HasField("registered"):

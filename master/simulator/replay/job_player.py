@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import math
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,8 +18,10 @@ from master.simulator.replay.trace import MAX_LIMIT_S, RACK, TraceJob
 from master.simulator.task_clock import TaskClock
 from mesos_py.base.clock import ManualClock
 from mesos_py.base.gc_tuning import THRESHOLDS
+from mesos_py.model.loans import BORROWER_SLOWDOWN, Loans, ceded_cpus
+from mesos_py.model.task_units import is_short
 from mesos_py.resources.vector import MILLI
-from mesos_py.v1.types_pb2 import TaskInfo, TaskPause
+from mesos_py.v1.types_pb2 import TaskInfo
 
 # A task whose duration equals its time limit must finish despite rounding.
 _TOLERANCE_S: Final = 0.001
@@ -41,7 +44,7 @@ class _Submission:
         rows: The trace's row for each instance. The rows differ only in their durations.
         left: The number of instances that have not finished.
         is_intact: False from the kill of a gang member until a member starts again.
-        paused: The number of tasks that are paused.
+        lenders: The number of tasks that are lending their CPUs.
         uptimes: The first start and the total running time of a service's instances, by index.
     """
 
@@ -50,7 +53,7 @@ class _Submission:
     left: int = 0
     is_intact: bool = True
     is_deleted: bool = False
-    paused: int = 0
+    lenders: int = 0
     uptimes: dict[int, tuple[float, float]] = field(default_factory=dict)
 
 
@@ -59,6 +62,8 @@ class _Running(NamedTuple):
     instance: int
     link: int
     clock: TaskClock
+    cpus: int
+    loans: Loans
 
     @property
     def row(self) -> TraceJob:
@@ -95,6 +100,10 @@ class _Player:
         self._submissions: dict[str, _Submission] = {}
         self._unfinished: set[_Submission] = set()
         self._running: dict[str, _Running] = {}
+        # The running tasks of each agent by task ID, oldest first.
+        self._agents: defaultdict[int, dict[str, _Running]] = defaultdict(dict)
+        self._slowed_agents: set[int] = set()
+        self._agent_cpus = scenario.each.scalars.get("cpus", 0)
         # Substitutes for the trace's user names, which may not be valid Unix user names.
         self._users: dict[str, str] = {}
         for number, rows in enumerate(_groups(jobs)):
@@ -152,8 +161,8 @@ class _Player:
         submission.is_deleted = True
         self._cluster.delete(submission.name)
 
-    def launched(self, launch: Launch, task: TaskInfo) -> None:
-        """Start counting down the run time of a newly launched task."""
+    def launched(self, launch: Launch, task: TaskInfo) -> float:
+        """Start counting down a new task's run time. Return the time to add to its limit."""
         submission, now_s = self._submissions[task.name], self._loop.now_s
         instance = 0 if submission.rows[0].gang else _instance_of(task)
         row = submission.rows[instance]
@@ -161,54 +170,80 @@ class _Player:
             self._loop,
             math.inf if row.service else row.duration_s,
             partial(self._finish, launch),
-            partial(self._cluster.end_lease, launch),
         )
-        self._running[launch.task_id] = _Running(submission, instance, launch.link, clock)
+        cpus = row.each.scalars.get("cpus", 0)
+        running = _Running(submission, instance, launch.link, clock, cpus, Loans())
+        self._running[launch.task_id] = self._agents[launch.link][launch.task_id] = running
         if row.service:
             if not submission.uptimes:
                 self._loop.after(row.duration_s, self._end_service, submission)
             submission.uptimes.setdefault(instance, (now_s, 0.0))
         else:
             submission.is_intact = True
+        is_borrower = launch.task_id in self._share_cpus(launch.link)
+        return row.limit_s * (BORROWER_SLOWDOWN - 1) if is_borrower else 0.0
 
-    def pause(self, task_id: str, lease_s: float) -> TaskPause | None:
-        """Pause a task for `lease_s` seconds, or resume the task if `lease_s` is 0."""
+    def lend(self, task_id: str, seconds: float) -> None:
+        """Begin a task's CPU loan, or end the loan if `seconds` is 0."""
         if (running := self._running.get(task_id)) is None:
-            return None
-        if lease_s:
-            running.submission.paused += not running.clock.is_paused
-            running.clock.pause(lease_s)
+            return
+        if seconds:
+            running.submission.lenders += not running.loans.is_active
+            running.loans.begin(self._loop.now_s, self._loop.now_s + seconds)
+            self._slowed_agents.add(running.link)
         else:
-            self._resume(running)
-        return running.clock.report()
+            self._end_loan(running)
+        self._share_cpus(running.link)
 
-    def _resume(self, running: _Running) -> None:
-        if running.clock.is_paused:
-            running.submission.paused -= 1
-            if not (running.row.gang and running.submission.paused):
-                self.outcome.pauses.append(Pause(running.row, running.clock.current_pause_s))
-            running.clock.resume()
+    def _end_loan(self, running: _Running) -> None:
+        if running.loans.is_active:
+            running.submission.lenders -= 1
+            if not (running.row.gang and running.submission.lenders):
+                length_s = running.loans.current_s(self._loop.now_s)
+                self.outcome.pauses.append(Pause(running.row, length_s))
+            running.loans.end(self._loop.now_s)
+
+    def _share_cpus(self, link: int) -> dict[str, int]:
+        """Set the speeds of an agent's tasks, which all use their CPUs fully. See `ceded_cpus`."""
+        if link not in self._slowed_agents:
+            return {}
+        tasks = self._agents[link]
+        lenders = {key: each.cpus for key, each in tasks.items() if each.loans.is_active}
+        others = ((key, each) for key, each in reversed(tasks.items()) if key not in lenders)
+        short = {key: each.cpus for key, each in others if is_short(each.row.limit_s)}
+        debt = sum(each.cpus for each in tasks.values()) - self._agent_cpus
+        ceded = ceded_cpus(debt, lenders, short)
+        for key, each in tasks.items():
+            each.clock.set_speed(1 - ceded.get(key, 0) / max(1, each.cpus))
+        if not lenders:
+            self._slowed_agents.remove(link)
+        return ceded
+
+    def _remove(self, task_id: str) -> _Running:
+        running = self._running.pop(task_id)
+        del self._agents[running.link][task_id]
+        running.clock.set_speed(0.0)
+        self._end_loan(running)
+        self._share_cpus(running.link)
+        return running
 
     def lose(self, link: int) -> None:
         """Stop the tasks of an agent."""
-        for task_id in [key for key, each in self._running.items() if each.link == link]:
+        for task_id in list(self._agents[link]):
             self._stop(task_id)
 
     def kill(self, task_id: str) -> bool:
         """Stop a task, and record the work that is lost with it."""
         if (running := self._running.get(task_id)) is None:
             return False
-        self._resume(running)
         if not running.row.service and running.clock.ran_s >= running.row.duration_s - _TOLERANCE_S:
             return False
         self._stop(task_id)
         return True
 
     def _stop(self, task_id: str) -> None:
-        running = self._running.pop(task_id)
+        running = self._remove(task_id)
         submission, row, ran_s = running.submission, running.row, running.clock.ran_s
-        self._resume(running)
-        running.clock.stop()
         self._ended_s = self._loop.now_s
         if row.service:
             first_s, uptime_s = submission.uptimes[running.instance]
@@ -222,13 +257,13 @@ class _Player:
             self.outcome.kills.append(Kill(row, count, lost_s, self._loop.now_s))
 
     def _finish(self, launch: Launch) -> None:
-        running = self._running.pop(launch.task_id)
+        running = self._remove(launch.task_id)
         submission, row, clock = running.submission, running.row, running.clock
         self._cluster.finish(launch)
         submission.left -= 1
         if not (row.gang and submission.left):
             count = row.count if row.gang else 1
-            self._record(Start(row, count, clock.started_s - row.submit_s, clock.paused_s))
+            self._record(Start(row, count, clock.started_s - row.submit_s, clock.delay_s))
         if not submission.left:
             self._unfinished.remove(submission)
             # Delay the deletion until the job scheduler has seen the task finish. Otherwise the

@@ -11,13 +11,14 @@ from master.simulator.replay.trace import TraceJob
 class Start:
     """A record of `count` tasks of a job that started together and ran to completion.
 
-    `wait_s` includes the time of earlier attempts that were killed.
+    `wait_s` includes the time of earlier attempts that were killed. `slowed_s` is the time by which
+    CPU loans prolonged the last attempt.
     """
 
     job: TraceJob
     count: int
     wait_s: float
-    paused_s: float = 0.0
+    slowed_s: float = 0.0
 
     @property
     def start_s(self) -> float:
@@ -25,7 +26,7 @@ class Start:
 
     @property
     def end_s(self) -> float:
-        return self.start_s + self.job.duration_s + self.paused_s
+        return self.start_s + self.job.duration_s + self.slowed_s
 
     @property
     def weight(self) -> int:
@@ -45,7 +46,7 @@ class Kill:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """One pause of a task or a whole gang."""
+    """One CPU loan of a task or a whole gang."""
 
     job: TraceJob
     length_s: float
@@ -53,7 +54,7 @@ class Pause:
 
 @dataclass(slots=True)
 class Outcome:
-    """The starts, preemptions and pauses of the tasks in a replay."""
+    """The starts, preemptions and CPU loans of the tasks in a replay."""
 
     starts: list[Start] = field(default_factory=list)
     kills: list[Kill] = field(default_factory=list)

@@ -114,7 +114,7 @@ def _user_cells(part: Json) -> dict[str, str]:
     lost = (f"{name}: {share:.1%}" for name, share in part["lost_fraction"].items() if share)
     cells |= {"Kills": f"{part['kills']:,}", "Lost work": ", ".join(lost) or "-"}
     paused = format_duration(part["paused_s"]) if part["pauses"] else "-"
-    return cells | {"Pauses": f"{part['pauses']:,}", "Paused": paused}
+    return cells | {"CPU loans": f"{part['pauses']:,}", "Lent for": paused}
 
 
 def _reservation_cells(row: Json) -> dict[str, str]:

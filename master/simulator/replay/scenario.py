@@ -33,7 +33,7 @@ class Scenario:
         offers_only: Whether the queue model avoids transactions, for experiments on offers.
         plan: The text of a resource plan.
         agents_per_rack: The number of agents in each rack, or 0 if the agents have no racks.
-        can_pause: Whether the agents can pause tasks.
+        can_pause: Whether tasks can lend their CPUs.
     """
 
     agents: int

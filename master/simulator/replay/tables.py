@@ -52,7 +52,7 @@ def show_roles(results: Sequence[Json]) -> None:
 
 
 def show_users(rows: Sequence[Json]) -> None:
-    """Print the turnaround, the lost work and the pauses of each row."""
+    """Print the turnaround, the lost work and the CPU loans of each row."""
     columns = [
         Column("USER", lambda row: row["user"]),
         Column("SCENARIO", lambda row: row["name"]),
@@ -69,7 +69,7 @@ def show_users(rows: Sequence[Json]) -> None:
             columns.append(number_column(f"LOST {title}-HOURS", name, ".1f"))
             columns.append(number_column("LOST", title, ".2%"))
     if any(row["pauses"] for row in rows):
-        columns += [number_column("PAUSES", "pauses", "d"), _duration("PAUSED", "paused_s")]
+        columns += [number_column("LOANS", "pauses", "d"), _duration("LENT-FOR", "paused_s")]
     show_rows(rows, columns)
 
 

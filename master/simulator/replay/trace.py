@@ -31,7 +31,7 @@ class TraceJob:
         user: Who submitted the job, if known.
         name: The job's name, if known. Trace rows with the same user and name form one job.
         service: Whether the tasks are instances of a service, which is stopped after the duration.
-        pausable: Whether the tasks may be paused, or None for the default of a job file.
+        pausable: Whether the tasks may lend their CPUs, or None for the default of a job file.
         same_rack: Whether all members of a gang must run in one rack.
     """
 

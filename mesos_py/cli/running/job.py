@@ -198,7 +198,7 @@ class Heard:
         delay_s: If non-zero, the caller must call `Job.release` after this delay.
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
-        pause_changed: The task was paused or resumed, as `text` says.
+        pause_changed: The task began or stopped lending its CPUs, as `text` says.
         conflict: A message about the first task whose image digest differs from the job's digest.
     """
 
@@ -250,7 +250,7 @@ class Job:
         self._occupied: Counter[str] = Counter()
         self._counts = Counter({Stage.WAITING: len(self.instances)})
         self.maintenance = MaintenanceNotes(self.spec.hard_limit_s)
-        # The indices of the running instances that the master has paused.
+        # The indices of the running instances that are lending their CPUs.
         self.paused: set[int] = set()
         # The first image digest that a task reported, to which later tasks are pinned.
         self.image_digest = ""
@@ -512,7 +512,7 @@ class Job:
 
     def _unit(self) -> UnitLabels:
         spec = self.spec
-        # Label the gang, or the master could pause single members and stall the others.
+        # Label the gang, or the master would extend the time limits of single members.
         gang = spec.ids if spec.is_gang and spec.pausable else ""
         return UnitLabels(spec.name, gang, priority=spec.priority, pausable=spec.pausable)
 
@@ -599,17 +599,15 @@ class Job:
         return conflict
 
     def _track_pause(self, instance: Instance, status: TaskStatus) -> str:
-        """Return a message if the update pauses or resumes a running instance, or else ""."""
+        """Return a message if the update begins or ends an instance's CPU loan, or else ""."""
         pause, was_paused = status.pause, instance.index in self.paused
         if status.state == TASK_RUNNING and pause.paused:
             self.paused.add(instance.index)
-            return "" if was_paused else f"paused {pause.message or 'for short work'}"
+            return "" if was_paused else f"lends its CPUs {pause.message or 'for short work'}"
         self.paused.discard(instance.index)
         if not was_paused or status.state != TASK_RUNNING:
             return ""
-        if pause.message:
-            return f"the pause failed, so it runs on and shares its CPUs: {pause.message}"
-        return f"resumed; paused for {format_duration(pause.total_seconds)} in total"
+        return f"has its CPUs back; lent them for {format_duration(pause.total_seconds)} in total"
 
     def release(self, instance: Instance) -> None:
         """End an instance's backoff, so that it takes the next offer."""

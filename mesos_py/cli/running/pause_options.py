@@ -1,4 +1,4 @@
-"""The option of `mesos-py run` that lets the master pause its instances."""
+"""The option of `mesos-py run` that lets its instances lend their CPUs."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ import click
 
 from mesos_py.cli.running.gang_options import gang_flag
 
-# These options indicate an interactive command or a server, which should not be paused.
+# These options indicate an interactive command or a server, which should not be slowed.
 _RESPONSIVE_OPTIONS: Final = ("interactive", "tty", "ports", "health_cmd")
 
 pause_option: Final = click.option(
     "--pausable/--no-pause",
     "pausable",
     default=None,
-    help="Let the master pause the instances briefly, to lend their CPUs to short work.  "
+    help="Let short work borrow CPUs. That slows the instances for at most 12 minutes per hour.  "
     "[default: pausable, except for gangs, with -i, -t, --ports or --health-cmd, and with a "
     "--time-limit of 10m or less]",
 )
 
 
 def is_pausable(options: Mapping[str, Any]) -> bool:
-    """Return whether the master may pause the instances."""
+    """Return whether the instances may lend their CPUs."""
     from mesos_py.model.stopping import DEFAULT_GRACE_S
     from mesos_py.model.task_units import is_short
 

@@ -44,7 +44,7 @@ class Bar:
         counts["running"] -= len(self._job.paused)
         parts = [f"{count} {name}" for name, count in counts.items() if count and name != "ended"]
         if self._job.paused:
-            parts.append(f"{len(self._job.paused)} paused")
+            parts.append(f"{len(self._job.paused)} lending")
         self._progress.update(self._task, completed=counts["ended"], description=", ".join(parts))
 
     def show(self, data: bytes) -> None:

@@ -79,7 +79,7 @@ def test_limited_command_pauses_another_users_tasks_and_none_restarts(tmp_path):
             ended = cluster.cli("run", "--role", "short", "--time-limit", "10m", "echo done")
 
             assert (ended.code, ended.out) == (0, b"done\n"), ended
-            assert "paused for short work" in process.stderr.readline()
-            assert "resumed" in process.stderr.readline()
+            assert "lends its CPUs for short work" in process.stderr.readline()
+            assert "has its CPUs back" in process.stderr.readline()
             assert {each.task_id.value for each in running(cluster)} == before
             assert not any(each.pause.paused for each in running(cluster))

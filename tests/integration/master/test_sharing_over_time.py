@@ -48,7 +48,7 @@ def test_pause_is_listed_survives_a_master_restart_and_is_not_billed(tmp_path):
             until(lambda: running(cluster) == {"long": False})
             with run(cluster, "short", "--time-limit", "5m", "--priority", "1"):
                 until(lambda: running(cluster) == {"long": True, "short": False})
-                assert "PAUSED" in cluster.cli("tasks").out.decode()
+                assert "LENDING" in cluster.cli("tasks").out.decode()
                 cluster.restart_master()
                 until(lambda: running(cluster) == {"long": True, "short": False})
                 [agent] = rows(cluster, "agents")

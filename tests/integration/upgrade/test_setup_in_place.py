@@ -50,15 +50,15 @@ def test_paused_task_submissions_template_sidecar_and_backup_survive_an_upgrade(
     pids = {name: cluster.pids(name) for name in PROGRAMS}
 
     restart(cluster, cluster.master, MASTER_UNIT, MESOS_PY)
-    until(cluster.is_busy)
+    until(lambda: cluster.is_busy(long_cause=None))
     restart(cluster, cluster.agent, AGENT_UNIT, MESOS_PY)
     until(lambda: cluster.agent_versions() == [VERSION])
-    until(cluster.is_busy)
+    until(lambda: cluster.is_busy(long_cause=None))
     # A shell that is stopped between vfork and exec waits for its child instead.
     shell = psutil.Process(pids["long"][0])
-    assert psutil.STATUS_STOPPED in {each.status() for each in (shell, *shell.children())}
+    assert psutil.STATUS_STOPPED not in {each.status() for each in (shell, *shell.children())}
 
-    # The paused task resumes, and the submission that waits for it gets its upload.
+    # The thawed task ends, and the submission that waits for it gets its upload.
     for name in ("short", "long"):
         (directory / f"{name}.go").touch()
     until(lambda: [state for state, _ in cluster.records()] == ["failed", *["succeeded"] * 3])

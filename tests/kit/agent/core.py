@@ -25,8 +25,6 @@ from agent.core.state.effects import (
     Effect,
     KillContainer,
     LaunchContainer,
-    PauseContainer,
-    ResumeContainer,
     SendExecutor,
     SendMaster,
     StartProbe,
@@ -164,17 +162,11 @@ class AgentWorld:
             payload.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
         return self.master(Event(type=Event.KILL_TASK, kill_task=payload))
 
-    def pause(self, task_id: str, seconds: float, sequence: int = 1) -> list[Effect]:
-        """Send PAUSE_TASK. `pause_applied` reports the result of the effect."""
-        payload = Event.PauseTask(seconds=seconds, sequence=sequence, message="for bob")
+    def pause(self, task_id: str, seconds: float) -> list[Effect]:
+        """Send PAUSE_TASK, which begins a CPU loan, or ends the loan if `seconds` is 0."""
+        payload = Event.PauseTask(seconds=seconds, message="for bob")
         payload.framework_id.value, payload.task_id.value = FRAMEWORK, task_id
         return self.master(Event(type=Event.PAUSE_TASK, pause_task=payload))
-
-    def pause_applied(self, executor_id: str, error: str = "") -> list[Effect]:
-        """Answer the container's latest PauseContainer or ResumeContainer effect."""
-        effect = self.pause_effects(executor_id)[-1]
-        self.core.on_pause_applied(effect.container_id, effect.number, error, self.clock.now())
-        return self.collect()
 
     def acknowledge(self, task_id: str, uuid: bytes | None = None) -> list[Effect]:
         """Acknowledge the update with this `uuid`, by default the task's latest."""
@@ -284,10 +276,6 @@ class AgentWorld:
 
     def kills(self) -> list[tuple[str, str]]:
         return [(each.container_id, each.signal.name) for each in self.of(KillContainer)]
-
-    def pause_effects(self, executor_id: str) -> list[PauseContainer | ResumeContainer]:
-        found = [e for e in self.effects if isinstance(e, PauseContainer | ResumeContainer)]
-        return [each for each in found if each.container_id == self.container(executor_id)]
 
     def calls(self, kind: int) -> list[Call]:
         return [each.call for each in self.of(SendMaster) if each.call.type == kind]

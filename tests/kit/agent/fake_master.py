@@ -185,21 +185,11 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
             payload.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
         self.send(Event(type=Event.KILL_TASK, kill_task=payload))
 
-    async def pause(self, task_id: str, seconds: float) -> Call.UpdatePause:
-        """Pause a task, or resume it if `seconds` is 0, and return the agent's reply."""
-        sequence = next(self._pings)
-        payload = Event.PauseTask(
-            framework_id=self.framework.id, seconds=seconds, sequence=sequence
-        )
+    def pause(self, task_id: str, seconds: float) -> None:
+        """Begin a task's CPU loan, or end the loan if `seconds` is 0."""
+        payload = Event.PauseTask(framework_id=self.framework.id, seconds=seconds)
         payload.task_id.value = task_id
         self.send(Event(type=Event.PAUSE_TASK, pause_task=payload))
-        replies: list[Call.UpdatePause] = await self.until(
-            lambda: [each for each in self.pauses() if each.sequence == sequence]
-        )
-        return replies[0]
-
-    def pauses(self) -> list[Call.UpdatePause]:
-        return [call.update_pause for call in self.calls if call.type == Call.UPDATE_PAUSE]
 
     def acknowledge(self, status: pb.TaskStatus) -> None:
         payload = Event.Acknowledge(

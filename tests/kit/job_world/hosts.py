@@ -54,8 +54,6 @@ class Process:
         self.started_s = self.signalled_s = self.ended_s = self.wait_status = None
         self.signals = []
         self.image_digest = ""
-        # When the current pause began, and the length of the pauses that have ended.
-        self.frozen_s, self.paused_s = None, 0.0
         self.sick = self.passed_check = self.failed = False
         # The output of each template that the process has, and how often that was refreshed.
         self.rendered = [output for output, _ in self.render(self.info.templates.endpoints)]
@@ -106,7 +104,7 @@ class Process:
         timeout_ns = (
             info.max_completion_time.nanoseconds - info.kill_policy.grace_period.nanoseconds
         )
-        return 0 < timeout_ns / 1e9 <= (self.ended_s or 0) - self.launched_s - self.paused_s
+        return 0 < timeout_ns / 1e9 <= (self.ended_s or 0) - self.launched_s
 
     def exit(self, code):
         self.failed = bool(code) or not self.run
@@ -259,11 +257,6 @@ class Host:
                 self._later(_START_S + self.pull_s, self._start, process)
             case effects.KillContainer(container_id, signal) if container_id in self._processes:
                 self._signal(self._processes[container_id], signal)
-            case effects.PauseContainer() | effects.ResumeContainer():
-                if (process := self._processes.get(effect.container_id)) is not None:
-                    self._set_frozen(process, isinstance(effect, effects.PauseContainer))
-                    applied = self._core.on_pause_applied, effect.container_id, effect.number, ""
-                    self._later(0, lambda _: self._input(*applied), process)
             case effects.RefreshTemplates(container_id, refresh):
                 self._later(0, self._refresh, self._processes[container_id], refresh)
             case effects.StartProbe(container_id) if container_id in self._processes:
@@ -287,23 +280,10 @@ class Host:
         self._input(self._core.on_container_started, container_id, 100)
         program = Program(run_s=0.1, code=1) if self.broken else process.program
         process.work = program
-        self._later(program.run_s, self._finish, process, 0.0)
+        self._later(program.run_s, self._finish, process)
 
-    def _finish(self, process, paused_s):
-        """Let a process exit, unless it has been paused since this call was scheduled."""
-        if process.frozen_s is None and process.paused_s == paused_s:
-            process.exit(process.work.code)
-
-    def _set_frozen(self, process, frozen):
-        now_s = self.cluster.loop.now_s
-        if frozen and process.frozen_s is None:
-            self.cluster.log(f"{process} is paused")
-            process.frozen_s = now_s
-        elif not frozen and process.frozen_s is not None:
-            self.cluster.log(f"{process} is resumed")
-            process.frozen_s, process.paused_s = None, process.paused_s + now_s - process.frozen_s
-            left_s = process.started_s + process.paused_s + process.work.run_s - now_s
-            self._later(max(0.0, left_s), self._finish, process, process.paused_s)
+    def _finish(self, process):
+        process.exit(process.work.code)
 
     def _signal(self, process, signal):
         self.cluster.log(f"{process} gets {signal.name}")

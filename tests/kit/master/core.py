@@ -240,7 +240,7 @@ class FakeAgent:
             pb.AgentInfo.Capability.RESIZE_VOLUME,
         ]
         self.draining = False
-        self.can_pause = True
+        self.slows_lenders = True
 
     @property
     def id(self) -> str:
@@ -262,7 +262,8 @@ class FakeAgent:
                 protocol_version=1,
                 capabilities=[pb.AgentInfo.Capability(type=each) for each in self.capabilities],
                 draining=self.draining,
-                can_pause=self.can_pause,
+                can_pause=True,
+                slows_lenders=self.slows_lenders,
                 **fields,
             ),
         )
@@ -295,22 +296,6 @@ class FakeAgent:
     def pauses(self) -> list[agent_pb2.Event.PauseTask]:
         """Take the pending events and return the PAUSE_TASK commands among them."""
         return [event.pause_task for event in self.take(agent_pb2.Event.PAUSE_TASK)]
-
-    def report_pause(
-        self, command: agent_pb2.Event.PauseTask, failed: bool = False, **pause: Any
-    ) -> None:
-        """Send UPDATE_PAUSE for a command. `pause` has fields of TaskPause.
-
-        By default, it confirms the command. The master does not wait for that confirmation.
-        """
-        update = ACall.UpdatePause(
-            framework_id=command.framework_id,
-            task_id=command.task_id,
-            pause=pb.TaskPause(**{"paused": command.seconds > 0 and not failed, **pause}),
-            sequence=command.sequence,
-            failed=failed,
-        )
-        self.call(type=ACall.UPDATE_PAUSE, update_pause=update)
 
     def pong(self) -> None:
         self.call(type=ACall.PONG)

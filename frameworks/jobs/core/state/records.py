@@ -220,7 +220,7 @@ class Attempt:
     # The name of the service for which this batch task is being evicted. Only release 0.3.0 set
     # this field. The field is still read, in case an eviction was in progress during the upgrade.
     evicted: str = ""
-    # The Unix time at which the task's `timeout` expires if the task is never paused.
+    # The Unix time at which the task's `timeout` expires if the task never lends its CPUs.
     deadline_s: float | None = None
     # Whether the task must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
@@ -230,7 +230,7 @@ class Attempt:
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
     rendering: Rendering | None = field(default=None, init=False)
-    # Whether the master has paused the task, the total length of its pauses, and when that length
+    # Whether the task is lending its CPUs, the total length of its loans, and when that length
     # was reported. Reconciliation restores these fields.
     paused: bool = field(default=False, init=False)
     paused_s: float = field(default=0.0, init=False)
@@ -271,7 +271,7 @@ class Attempt:
 
     @property
     def overdue_s(self) -> float:
-        """When the task's `timeout` expires, or infinity if it has no timeout or is paused."""
+        """When the task's `timeout` expires, or infinity if it has no timeout or is lending."""
         return math.inf if self.paused or not self.deadline_s else self.deadline_s + self.paused_s
 
     @property
@@ -592,7 +592,7 @@ class Job:
         return self.submission is not None and len(self.versions) == len(self.runs) == 1
 
     def is_pausable(self, version: Version) -> bool:
-        """Return whether the master may pause a new task of a version."""
+        """Return whether a new task of a version may lend its CPUs."""
         given = self.spec.pausable
         return version.spec.pausable_by_default if given is None else given
 

@@ -263,7 +263,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
     "time_limit_s",
     type=DURATION,
     help="Stop an instance that has run this long, with code 124. Instances with a limit can use "
-    "resources that are booked for a later start. With 10m or less, they can pause other tasks.",
+    "resources that are booked for a later start. With 10m or less, they can borrow CPUs.",
 )
 @stop_options
 @detach_options

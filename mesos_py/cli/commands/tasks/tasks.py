@@ -43,7 +43,7 @@ SINCE_LIMIT = 100_000
     "--state",
     "states",
     metavar="STATE[,...]",
-    help="Only tasks in these states, such as RUNNING,FAILED. RUNNING includes paused tasks. "
+    help="Only tasks in these states, such as RUNNING,FAILED. RUNNING includes lending tasks. "
     "Implies --all.",
 )
 @click.option(
@@ -215,14 +215,14 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("MEM", lambda row: output.amount(row["resources"].get("mem")), right=True),
         *devices,
         Column("AGE", lambda row: output.age(row["started"] or row["launched"], now), right=True),
-        *([Column("PAUSED-FOR", _paused, right=True)] if any(map(_paused, listed)) else []),
+        *([Column("LENT-FOR", _paused, right=True)] if any(map(_paused, listed)) else []),
         Column("EXIT", _exit, right=True),
         Column("MESSAGE", _message, loose=True),
     ]
 
 
 def _state(row: Row) -> str:
-    return "PAUSED" if row.get("paused") else str(row["state"].removeprefix(_PREFIX))
+    return "LENDING" if row.get("paused") else str(row["state"].removeprefix(_PREFIX))
 
 
 def _message(row: Row) -> str:

@@ -54,7 +54,7 @@ def command(
       mesos-py usage --since 2026-11-01 --until 2026-12-01 --csv
 
     The LOST columns show the part that preempted tasks had used, and that has to be repeated.
-    CPU-HOURS exclude the time that tasks were paused, which PAUSED-HOURS show. With the master's
+    CPU-HOURS exclude the time that tasks lent CPUs, which PAUSED-HOURS show. With the master's
     --usage-half-life, PAST-USAGE is the current mean that affects shares, whatever the window.
 
     Running tasks and executors' own resources count, and only time within the window does. If

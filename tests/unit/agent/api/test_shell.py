@@ -13,7 +13,7 @@ from agent.api.shell import Shell
 from agent.checkpoint.store import CheckpointUnwritable
 from agent.core.agent import AgentCore
 from agent.core.state.agent_state import Settings
-from agent.core.state.effects import LinkVolumes, ResumeContainer, Signal
+from agent.core.state.effects import LinkVolumes, Signal
 from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import VolumeKey, VolumeMount
 from mesos_py.base.clock import SystemClock
@@ -161,24 +161,6 @@ async def test_task_for_a_running_executor_is_returned_on_a_full_disk(shell, dis
     disk.full = False
     shell.flush_executor_events()
     assert (executor.resources, executors.send.call_count) == before
-
-
-async def test_full_disk_fails_a_pause_but_does_not_hold_back_the_thaw(shell, disk, launcher, link):
-    pauser = Mock()
-    shell.wire(link, launcher, Mock(), Mock(), Mock(), pauser=pauser)
-    registered = Event.Registered(agent_id=pb.AgentID(value="A1"), accepts_pauses=True)
-    shell.on_master_events([Event(type=Event.REGISTERED, registered=registered), run("t")])
-    shell.container_started(*shell.core.state.containers, 7)
-    disk.full = True
-    order = Event.PauseTask(framework_id=framework_info().id, task_id={"value": "t"}, seconds=60)
-    shell.on_master_events([Event(type=Event.PAUSE_TASK, pause_task=order)])
-    report = link.send.call_args.args[0].update_pause
-    assert report.failed
-    assert "disk is full" in report.pause.message
-    assert [type(each.args[0]) for each in pauser.apply.call_args_list] == [ResumeContainer]
-    disk.full = False
-    shell.flush_container_events()
-    assert pauser.apply.call_count == 1
 
 
 async def test_exit_is_reported_on_a_full_disk_and_kept_by_the_warden(shell, disk, launcher, link):

@@ -26,8 +26,6 @@ from agent.core.state.check_state import Outcome
 from agent.core.state.effects import (
     KillContainer,
     LaunchContainer,
-    PauseContainer,
-    ResumeContainer,
     SendExecutor,
     SendMaster,
     Signal,
@@ -54,7 +52,7 @@ EXECUTORS = st.sampled_from(["x", "y", "d"])
 CHECKS = (
     *("probe started", "probe ended", "container killed", "launch repeated", "update sent"),
     *("executor subscribed", "executor reported", "refused task in a registration"),
-    "task paused",
+    "task lends",
 )
 
 
@@ -91,8 +89,6 @@ class AgentRuns(RuleBasedStateMachine):
         self.subscribed: set[str] = set()
         # Probes in flight: their numbers by container and kind.
         self.probes: dict[tuple[str, str], int] = {}
-        # The latest effect of each container that is frozen or whose thaw is unconfirmed.
-        self.pauses: dict[str, PauseContainer | ResumeContainer] = {}
 
     # ---- Helpers ---------------------------------------------------------------------
 
@@ -115,20 +111,15 @@ class AgentRuns(RuleBasedStateMachine):
                 self._executor_told(effect.key[1], effect.event)
             elif isinstance(effect, StartProbe):
                 key = (effect.container_id, effect.kind)
-                assert effect.container_id not in self.pauses, "a probe of a frozen task"
                 assert key not in self.probes, "a second probe beside the first"
                 assert self.containers[effect.container_id] == "running"
                 self.probes[key] = effect.number
                 self.reached["probe started"] += 1
             elif isinstance(effect, StopProbe):
                 del self.probes[effect.container_id, effect.kind]
-            elif isinstance(effect, PauseContainer | ResumeContainer):
-                self.pauses[effect.container_id] = effect
-                self.reached["task paused"] += 1
 
     def _killed(self, effect: KillContainer) -> None:
         assert effect.container_id in self.containers, "a signal for what is gone"
-        assert not isinstance(self.pauses.get(effect.container_id), PauseContainer)
         self.reached["container killed"] += 1
         if effect.signal is Signal.KILL and self.containers[effect.container_id] == "running":
             self.containers[effect.container_id] = "dying"
@@ -263,17 +254,6 @@ class AgentRuns(RuleBasedStateMachine):
     def pause(self, task_id, seconds):
         if self.connected:
             self.world.pause(task_id, seconds)
-            self.look()
-
-    @rule(data=st.data(), error=st.sampled_from(["", "stuck"]))
-    def pause_applies(self, data, error):
-        if self.pauses:
-            effect = self.pauses[data.draw(st.sampled_from(sorted(self.pauses)))]
-            if isinstance(effect, ResumeContainer):
-                error = ""
-                del self.pauses[effect.container_id]
-            now = self.world.clock.now()
-            self.world.core.on_pause_applied(effect.container_id, effect.number, error, now)
             self.look()
 
     @rule()
@@ -429,10 +409,11 @@ class AgentRuns(RuleBasedStateMachine):
         assert all(len(each) == 1 for each in delivered.values())
 
     @invariant()
-    def no_container_is_frozen_beyond_its_lease(self):
-        for each in self.pauses.values():
-            if isinstance(each, PauseContainer) and each.container_id in self.containers:
-                assert self.world.clock.monotonic_s < each.until_s
+    def no_loan_outlasts_its_time(self):
+        for task in self.world.core.state.tasks.values():
+            if task.is_lending:
+                self.reached["task lends"] += 1
+                assert self.world.clock.monotonic_s < task.loans.until_s
 
     @invariant()
     def only_what_runs_is_probed(self):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.governor.cpu import ServicePrecedence
+from agent.governor.cpu import CpuWeights
 from agent.governor.members import Member, is_service
 from agent.isolation.cgroups.files import MOUNTINFO, Group
 from mesos_py.host.cgroup_mounts import choose_mounts, mounts_of
@@ -17,7 +17,7 @@ class Host:
     def __init__(self, root, version):
         self.root, self.version, self.now_s = root, version, 0
         self.file, self.raised = ("cpu.shares", 51_200) if version == 1 else ("cpu.weight", 5000)
-        self.precedence, self.members, self.used_s = ServicePrecedence(2, 8), {}, {}
+        self.precedence, self.members, self.used_s = CpuWeights(2, 8), {}, {}
 
     def add(self, name, milli=1000, parent="agent"):
         (path := self.root / parent / name).mkdir(parents=True)
@@ -68,7 +68,7 @@ def test_weight_from_a_resize_is_the_one_restored(host):
 
 def test_weight_that_a_crashed_agent_raised_is_restored_by_the_next(host):
     host.run(1)
-    host.precedence = ServicePrecedence(2, 2)
+    host.precedence = CpuWeights(2, 2)
     assert host.run(4, web=2) == [1024 if host.version == 1 else 100]
 
 

@@ -104,5 +104,5 @@ async def test_paused_task_is_shown_as_paused_with_the_reason(scene):
     pause = {"paused": True, "left_seconds": 60, "total_seconds": 5, "message": "for short work"}
     agent.register([agent.task("t", framework, TASK_RUNNING, pause=pause)])
     page = await scene.page("task", framework=framework.id, id="t")
-    assert (page["state"], page["paused_seconds"], page["resumes_in"]) == ("PAUSED", 5, 60)
-    assert page["note"] == "It is paused and keeps its memory: for short work."
+    assert (page["state"], page["paused_seconds"], page["resumes_in"]) == ("LENDING", 5, 60)
+    assert page["note"] == "It runs more slowly while it lends its CPUs for short work."

@@ -6,7 +6,6 @@ from collections import Counter
 import pytest
 
 from master.allocator.plan.allocator import PlanAllocator
-from master.allocator.plan.book import Book
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import State
 from mesos_py.allocation import PastUsage, Window
@@ -85,78 +84,11 @@ def paused(h):
 
 
 @UNITS
-def test_short_task_pauses_a_consumer_above_its_target_which_resumes_afterwards(units):
+def test_no_task_lends_its_cpus_under_a_plan(units):
     h = planned({"hog": "", "ci": ""}, units)
     hog(h, "a0", SLOT, 4, pausable=True, **OLD)
     wanting(h, "ci", 4, max_task_s=300.0)
-    (offer,) = settle(h)
-    assert (cpus_of([offer]), offer.max_task_s, paused(h)) == ({"ci": 2}, 300, {"a0": 2})
-    short = h.launch(offer, SLOT, 2, limit_s=300.0)
-    assert (settle(h), paused(h), h.revocations()) == ([], {"a0": 2}, [])
-    h.change_framework("ci", needs=())
-    for name in short:
-        h.end(name)
-    assert (settle(h), paused(h)) == ([], {})
-
-
-def test_transaction_can_claim_the_cpus_of_a_paused_consumer():
-    h = planned({"hog": "", "ci": ""})
-    hog(h, "a0", SLOT, 4, pausable=True, **OLD)
-    watching(h, "ci", 1, max_task_s=300.0)
-    assert booked(h) == {"a0": 1}
-    assert claim(h, "ci", "a0", 300.0) == ""
-
-
-@pytest.mark.parametrize(
-    ("consumers", "options", "count"),
-    [
-        ({"hog": "owned = 4", "ci": ""}, "", 0),
-        ({"hog": "share_ratio = 3", "ci": ""}, "", 1),
-        ({"hog": "", "ci": "limit = 1"}, "", 1),
-        ({"hog": "", "ci": ""}, 'order = "no-share-reclaim"', 0),
-        ({"hog": "borrow = true", "ci": "owned = 4, lend = true"}, "", 4),
-    ],
-    ids=["within-ownership", "ratio", "limit", "no-share-reclaim", "lender"],
-)
-def test_plan_decides_how_many_tasks_short_work_may_pause(consumers, options, count):
-    h = planned(consumers, options)
-    hog(h, "a0", SLOT, 4, pausable=True, **OLD)
-    wanting(h, "ci", 4, max_task_s=300.0)
-    assert cpus_of(settle(h)).get("ci", 0) == paused(h).total() == count
-
-
-def test_owners_short_task_pauses_only_borrowers_on_its_own_host():
-    owner = 'owned_hosts = ["a1"], lend = true'
-    h = planned({"hog": "borrow = true", "ci": owner}, agents=[AGENT] * 3)
-    for agent_id in h.agents:
-        hog(h, agent_id, SLOT, 4, pausable=True, **OLD)
-    wanting(h, "ci", 3, max_task_s=300.0)
-    assert (cpus_of(settle(h)), paused(h), h.revocations()) == ({"ci": 3}, {"a1": 3}, [])
-
-
-def test_idle_cpus_of_a_paused_task_do_not_open_the_slots_that_an_owner_keeps_free():
-    h = planned({"hog": "", "ci": "", "long": "", "web": "owned = 4"}, agents=[AGENT] * 2)
-    hog(h, "a0", "cpus:4;mem:64", 1, pausable=True, **OLD)
-    wanting(h, "ci", 1, max_task_s=300.0)
-    (offer,) = settle(h)
-    h.launch(offer, SLOT, limit_s=300.0)
-    wanting(h, "long", 1)
-    assert (settle(h), claim(h, "long", "a1")) == ([], "plan")
-    wanting(h, "web", 4)
-    assert cpus_of(settle(h)) == {"web": 4}
-
-
-def test_cpu_that_becomes_free_during_a_pause_is_offered_to_a_framework_without_needs():
-    h = planned({"hog": "", "ci": "", "other": ""}, agents=[AGENT] * 2)
-    hog(h, "a0", SLOT, 4, pausable=True, **OLD)
-    first, *_ = hog(h, "a1", SLOT, 4, **OLD)
-    wanting(h, "ci", 2, max_task_s=300.0)
-    (offer,) = settle(h)
-    h.launch(offer, SLOT, 2, limit_s=300.0)
-    h.suppress("ci")
-    h.framework("other", "other")
-    h.end(first)
-    assert cpus_of(settle(h)) == {"other": 1}
+    assert (settle(h), paused(h), h.revocations()) == ([], {}, [])
 
 
 # --- Advance reservations ------------------------------------------------------------------------
@@ -385,20 +317,6 @@ def calls_of(monkeypatch, owner, name):
     calls, function = [], getattr(owner, name)
     monkeypatch.setattr(owner, name, lambda *args: calls.append(args) or function(*args))
     return calls
-
-
-def test_pausing_on_many_agents_reads_each_agent_a_bounded_number_of_times(monkeypatch):
-    def reads(agents):
-        h = planned({"hog": "", "ci": ""}, agents=[AGENT] * agents)
-        for agent_id in h.agents:
-            hog(h, agent_id, SLOT, 4, pausable=True, **OLD)
-        wanting(h, "ci", 2 * agents, max_task_s=300.0)
-        calls = calls_of(monkeypatch, Book, "vacant")
-        h.cycle()
-        assert len(h.apply_pauses()) == 2 * agents
-        return len(calls)
-
-    assert reads(40) <= 5 * reads(10)
 
 
 def test_reservations_of_a_role_are_looked_up_once_for_all_of_its_needs(monkeypatch):

@@ -241,11 +241,11 @@ FULL = "submit,user,cpus,duration,time_limit,count,pausable\n0,ann,1,1000,1000,8
 BURST = "300,bo,1,40,60,2,\n"
 
 
-def test_paused_tasks_finish_later_by_their_pause_and_lose_no_work(replay):
+def test_lenders_run_at_a_fifth_and_borrowers_at_four_fifths_of_their_speed(replay):
     pausing, waiting = replay(FULL.format("") + BURST, *ONE_AGENT, "--no-pause")["scenarios"]
     ann, bo = pausing["users"].values()
-    assert (ann["pauses"], ann["paused_s"], ann["kills"]) == (2, about(80, 4), 0)
-    assert (ann["delay_max_s"], bo["delay_max_s"]) == (about(40, 3), about(0))
+    assert (ann["pauses"], ann["paused_s"], ann["kills"]) == (2, about(100, 4), 0)
+    assert (ann["delay_max_s"], bo["delay_max_s"]) == (about(40, 3), about(10))
     assert (waiting["name"], waiting["pauses"]) == ("drf, 1 agent, no pausing", 0)
     assert waiting["users"]["bo"]["delay_max_s"] == about(700)
 
@@ -259,12 +259,12 @@ def test_paused_gang_counts_as_one_pause(replay):
     header = "submit,user,cpus,duration,time_limit,count,pausable,gang\n"
     rows = "0,ann,1,1000,,4,true,true\n" * 2 + "300,bo,1,40,60,4,,\n"
     [scenario] = replay(header + rows, *ONE_AGENT)["scenarios"]
-    assert (scenario["pauses"], scenario["paused_s"]) == (1, about(40, 2))
+    assert (scenario["pauses"], scenario["paused_s"]) == (1, about(50, 2))
 
 
 def test_table_shows_pauses_if_there_were_any(write, capsys):
     assert main(["simulate", "replay", str(write(FULL.format("") + BURST)), *ONE_AGENT]) == 0
-    assert capsys.readouterr().out.split("\n\n")[1].splitlines()[0].endswith("PAUSES      PAUSED")
+    assert capsys.readouterr().out.split("\n\n")[1].splitlines()[0].endswith("LOANS    LENT-FOR")
 
 
 RACKS = "submit,duration,cpus,count,gang,same\n0,100,8,2,true,rack\n"

@@ -97,7 +97,7 @@ def test_paused_task_is_listed_as_paused_with_the_reason(master, cli):
     master.tasks.append(task := fake.task("t"))
     task.pause.paused, task.pause.total_seconds, task.pause.message = True, 45, "for-short-work"
     row = cli("tasks").table[1]
-    assert (row[1], row[-3], row[-1]) == ("PAUSED", "45s", "for-short-work")
+    assert (row[1], row[-3], row[-1]) == ("LENDING", "45s", "for-short-work")
 
 
 def test_unknown_task_fields_are_null_in_json(master, cli):

@@ -141,12 +141,11 @@ def test_task_that_exits_cleanly_on_the_signal_of_its_time_limit_is_still_overdu
     assert (world.last("t").state, world.last("t").reason) == (pb.TASK_FAILED, OVERDUE)
 
 
-def test_pause_postpones_the_notice_and_the_time_limit():
+def test_loan_postpones_the_notice_and_the_time_limit():
     world = limited()
     world.advance(50)
-    for sequence, (lease_s, wait_s) in enumerate([(3000, 500), (0, 9)], 1):
-        world.pause("t", lease_s, sequence)
-        world.pause_applied("t")
+    for seconds, wait_s in (3000, 500), (0, 9):
+        world.pause("t", seconds)
         world.advance(wait_s)
     assert signals(world) == []
 

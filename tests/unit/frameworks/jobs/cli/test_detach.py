@@ -81,7 +81,7 @@ def test_released_masters_text_tells_a_job_whether_pausing_can_help(
 @pytest.mark.parametrize(("reason", "lacks_cpus"), [("busy", True), ("no cpus free", False)])
 def test_pausing_hint_does_not_depend_on_the_wording(cli, monkeypatch, reason, lacks_cpus):
     monkeypatch.setattr(dry_run, "unplaced", lambda *_: dry_run.Unplaced(1, reason, lacks_cpus))
-    assert ("by pausing" in cli("run", "--detach", "true").err) is lacks_cpus
+    assert ("by borrowing" in cli("run", "--detach", "true").err) is lacks_cpus
 
 
 def test_priority_and_preemptible_become_job_fields(submit):

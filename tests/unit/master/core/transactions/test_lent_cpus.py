@@ -2,6 +2,7 @@
 
 import pytest
 
+from master.core.offers import loans
 from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
@@ -70,14 +71,16 @@ def test_claim_that_starts_an_executor_cannot_borrow_cpus(scene):
     assert scene.short.commit(scene.short_claim()).launched
 
 
-@pytest.mark.parametrize("pause_fails", [False, True])
+@pytest.mark.parametrize("has_expired", [False, True])
 @pytest.mark.parametrize("count", [1, 2])
-def test_claims_also_preempt_for_the_cpus_that_are_owed_to_a_lender(scene, pause_fails, count):
+def test_claims_also_preempt_for_the_cpus_that_are_owed_to_a_lender(scene, has_expired, count):
     scene.declare_short_work()
     assert scene.short.commit(scene.short_claim()).launched
     scene.short.call(type=Call.REQUEST, request=Call.Request())
     [command] = scene.agent.pauses()
-    scene.agent.report_pause(command, failed=pause_fails)
+    if has_expired:
+        name = f"{command.framework_id.value}/{command.task_id.value}"
+        loans.on_timer(scene.world.cluster, name, scene.world.clock.now())
 
     claims = [scene.urgent.claim(f"u{number}", scene.agent, TASK) for number in range(count)]
     scene.urgent.commit(*claims, precedence=1, preempt=True)

@@ -49,21 +49,10 @@ def test_each_pause_and_resume_is_reported_once():
     heard = [run.update(0, each) for each in (RUNNING, PAUSED, PAUSED, RESUMED, RESUMED)]
 
     assert [each.text for each in heard if each.pause_changed] == [
-        "paused for bob",
-        "resumed; paused for 1 min 15 s in total",
+        "lends its CPUs for bob",
+        "has its CPUs back; lent them for 1 min 15 s in total",
     ]
     assert not any(each.ended for each in heard)
-
-
-def test_failed_pause_is_reported_once_with_its_reason():
-    run, failed = Run(""), RUNNING | {"pause": {"message": "process 7 did not stop"}}
-    run.offer()
-
-    heard = [run.update(0, each) for each in (PAUSED, failed, failed)]
-
-    assert [each.text for each in heard[1:] if each.pause_changed] == [
-        "the pause failed, so it runs on and shares its CPUs: process 7 did not stop"
-    ]
 
 
 def test_paused_instance_that_is_killed_no_longer_counts_as_paused():

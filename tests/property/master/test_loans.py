@@ -54,11 +54,10 @@ class Run:
     def answer(self):
         self.commands += self.agent.pauses()
         if self.commands:
-            command, failed = self.commands.pop(0), self.rng.random() < 0.1
+            command = self.commands.pop(0)
             if (task := self.tasks.get(command.task_id.value)) is not None:
-                task.pause.paused = command.seconds > 0 and not failed
+                task.pause.paused = command.seconds > 0
                 task.pause.left_seconds = command.seconds
-            self.agent.report_pause(command, failed)
 
     def kill(self):
         self.framework.kill(self.some_task())

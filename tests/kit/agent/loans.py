@@ -1,19 +1,23 @@
-"""A real agent with a busy task, and the tests that every way of pausing must pass."""
+"""A real agent with a busy task, and the tests that CPU loans must pass on every runtime."""
 
 from __future__ import annotations
 
 import contextlib
-import itertools
 import os
 import signal
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+import psutil
+import pytest
+
+from agent.isolation.cgroups.files import MOUNTINFO, Group
+from mesos_py.host.cgroup_mounts import choose_mounts, lineage, mounts_of, own_groups
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
-from tests.kit.agent.fake_master import Call, FakeMaster, eventually, until_gone
+from tests.kit.agent.fake_master import FakeMaster, eventually, until_gone
 from tests.kit.agent.host import Host, warden_of
 
 LONG_S: Final = 600
@@ -29,7 +33,7 @@ while :; do echo >> main; sleep 0.02; done
 _FILES: Final = ("main", "child", "daemon")
 
 
-class PausingHost(Host):
+class LendingHost(Host):
     """A host whose agent runs the task "t" with these `flags` and in this `container`."""
 
     def __init__(
@@ -43,7 +47,6 @@ class PausingHost(Host):
         self.flags = flags
         self.container = container
         self.pid = 0
-        self._numbers = itertools.count()
 
     async def start_busy(self, *flags: str, **info: Any) -> None:
         """Start the agent and the task, and wait until all of its processes are at work."""
@@ -62,22 +65,18 @@ class PausingHost(Host):
         files = map(self.file, _FILES)
         return [each.stat().st_size if each.exists() else 0 for each in files]
 
-    async def pause(self, seconds: float = LONG_S) -> Call.UpdatePause:
-        reply = await self.master.pause("t", seconds)
-        assert not reply.failed, reply.pause.message
-        return reply
-
-    async def run_short_task(self) -> None:
-        """Run a task on all of the agent's CPUs, for as long as several rounds of BUSY take."""
-        task = command(f"short{next(self._numbers)}", "sleep 0.2", cpus=8)
-        task.resources.extend(Resources.of(mem=64).to_proto())
-        self.master.run(task)
-        await self.master.status(task.task_id.value, pb.TASK_FINISHED)
-
-    async def assert_frozen(self) -> None:
-        before = self.counts()
-        await self.run_short_task()
-        assert self.counts() == before
+    async def lend(self) -> int:
+        """Fill the agent with a neighbour, lend the task's CPU, and return the borrower's pid."""
+        self.master.pause("t", LONG_S)
+        limit = pb.DurationInfo(nanoseconds=LONG_S * 10**9)
+        for task in (
+            command("neighbour", "exec sleep 1000", cpus=7),
+            command("short", "exec sleep 1000", max_completion_time=limit),
+        ):
+            task.resources.extend(Resources.of(mem=64).to_proto())
+            self.master.run(task)
+            status = await self.master.status(task.task_id.value, pb.TASK_RUNNING)
+        return status.container_status.executor_pid
 
     async def until_busy(self) -> None:
         before = self.counts()
@@ -92,11 +91,11 @@ class PausingHost(Host):
 
 
 @contextlib.asynccontextmanager
-async def pausing_host(
+async def lending_host(
     directory: Path, flags: Sequence[str] = (), container: pb.ContainerInfo | None = None
-) -> AsyncIterator[PausingHost]:
+) -> AsyncIterator[LendingHost]:
     async with FakeMaster() as master:
-        host = PausingHost(master, directory / "agent", flags, container)
+        host = LendingHost(master, directory / "agent", flags, container)
         try:
             yield host
         finally:
@@ -106,49 +105,49 @@ async def pausing_host(
             await host.close(*flags)
 
 
-class PauseContract:
-    """Tests for a module that has a `host` fixture from `pausing_host`."""
+def cgroups_of(pid: int, controller: str) -> list[Group]:
+    own = own_groups(Path(f"/proc/{pid}/cgroup").read_text())
+    mounts = choose_mounts(mounts_of(MOUNTINFO.read_text()), own)
+    return list(map(Group, lineage(mounts, own, controller)))
 
-    async def test_paused_task_stops_continues_and_handles_sigterm(self, host):
+
+def weight_of(pid: int, level: int = 0) -> float:
+    """Return the CPUs for which a process's cgroup, or an ancestor of it, is weighted."""
+    group = cgroups_of(pid, "cpu")[level]
+    name, unit = ("cpu.shares", 1024) if group.has("cpu.shares") else ("cpu.weight", 100)
+    return round(int(group.read(name)) / unit, 1)
+
+
+class LoanContract:
+    """Tests for a module that has a `host` fixture from `lending_host`."""
+
+    @pytest.fixture
+    def freeze(self):
+        """Return a function that freezes the task as an agent of 0.4.0 did."""
+
+        def stop(host):
+            main = psutil.Process(host.pid)
+            for each in (main, *main.children(recursive=True)):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    each.suspend()
+
+        return stop
+
+    async def test_lender_keeps_running_and_a_restarted_agent_thaws_it(self, host, freeze):
         await host.start_busy()
-        assert host.master.registrations[0].can_pause
-        assert (await host.pause()).pause.paused
-        await host.assert_frozen()
-        assert not (await host.pause(0)).pause.paused
+        await host.lend()
         await host.until_busy()
-        await host.pause()
-        host.master.kill("t")
-        await eventually(host.file("term").exists)
-        host.master.kill("t", grace_s=0)
-        await host.master.status("t", pb.TASK_KILLED)
-
-    async def test_pause_survives_a_restart_and_ends_with_its_lease_without_an_agent(self, host):
-        await host.start_busy()
-        await host.pause()
-        before = host.counts()
-        await host.kill()
-        await host.start(*host.flags)
-        assert host.master.registrations[-1].tasks[0].pause.paused
-        await host.run_short_task()
-        assert host.counts() == before
-        await host.pause(2)
-        await host.kill()
-        await host.until_busy()
-
-
-class CrashContract(PauseContract):
-    """Further tests, of the paths that depend on the freezer but not on the runtime."""
-
-    async def test_recovery_thaws_a_task_whose_lease_ended_without_agent_and_warden(self, host):
-        await host.start_busy()
-        await host.pause(2)
         await host.kill_with_warden()
+        freeze(host)
         await host.start(*host.flags)
+        assert any(each.pause.paused for each in host.master.registrations[-1].tasks)
         await host.until_busy()
 
-    async def test_cleanup_kills_a_frozen_task_that_has_lost_its_warden(self, host):
+    @pytest.mark.extended
+    async def test_cleanup_kills_a_task_that_an_old_agent_left_frozen(self, host, freeze):
         await host.start_busy()
-        await host.pause()
+        await host.lend()
         await host.kill_with_warden()
+        freeze(host)
         await host.close(*host.flags)
         await until_gone(host.pid)

@@ -1,13 +1,13 @@
-"""Pausing in the master's core: loans of CPUs, leases, reports of agents and failovers."""
+"""CPU loans in the master's core: the ledger, expiry, reports of agents and failovers."""
 
 import math
 
 import pytest
 
-from master.core.offers.pauses import MAX_LEASE_S, RETRY_S
 from master.core.state.cluster import Options
 from mesos_py.allocation import Freed
 from mesos_py.errors import Conflict
+from mesos_py.model.loans import PERIOD_S
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TASK_STARTING
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.whole_cores import WHOLE_CORES_LABEL
@@ -32,7 +32,7 @@ class Scene:
         self.world = world = ScriptedWorld(Options(agent_ping_s=1e6, offer_timeout_s=0))
         self.agent = world.agent()
         if not can_pause:
-            self.agent.can_pause = False
+            self.agent.slows_lenders = False
             self.agent.register()
         self.owner = world.framework("owner", failover_timeout=1e6)
         self.other = world.framework("other", failover_timeout=1e6)
@@ -116,7 +116,7 @@ def test_scheduler_learns_of_pauses_without_losing_the_health(scene):
     [status] = scene.owner.updates()
     assert (status.state, status.source) == (TASK_RUNNING, pb.TaskStatus.SOURCE_MASTER)
     assert (status.pause.paused, status.healthy, status.uuid) == (True, True, b"")
-    assert status.message == "Paused: for a test"
+    assert status.message == "Lending its CPUs for a test"
     scene.pause(900)
     assert scene.told() == []
     assert scene.owner.reconcile()[0].pause.left_seconds == pytest.approx(900)
@@ -182,12 +182,12 @@ def test_end_of_a_paused_task_keeps_offers_of_its_cpus(scene):
     assert (scene.free_cpus, list(scene.world.cluster.offers)) == (1, [offer.id.value])
 
 
-def test_lease_ends_by_itself_and_is_bounded(scene):
+def test_loan_ends_by_itself_and_is_bounded(scene):
     [command] = scene.pause(1e9)
-    assert command.seconds == pytest.approx(MAX_LEASE_S)
-    scene.world.advance(MAX_LEASE_S + 1)
+    assert command.seconds == pytest.approx(PERIOD_S)
+    scene.world.advance(PERIOD_S + 1)
     assert (scene.free_cpus, scene.told()) == (0, [True, False])
-    assert scene.tenant.paused_s == pytest.approx(MAX_LEASE_S)
+    assert scene.tenant.paused_s == pytest.approx(PERIOD_S)
 
 
 @pytest.mark.parametrize("killer", ["scheduler", "operator", "revocation", "teardown"])
@@ -218,29 +218,9 @@ def test_lost_work_excludes_the_cpus_of_a_pause(scene):
     assert (lost["cpus"], lost["mem"] / 1024) == pytest.approx((0, 100), abs=0.1)
 
 
-def test_failed_pause_ends_the_loan_and_is_not_retried_soon(scene):
-    [command] = scene.pause()
-    scene.agent.report_pause(command, failed=True, message="no freezer", total_seconds=0)
-    assert (scene.free_cpus, scene.tenant.can_pause, scene.told()) == (0, False, [True, False])
-    assert scene.owner.reconcile()[0].pause.message == "no freezer"
-    scene.world.advance(RETRY_S + 1)
-    assert scene.tenant.can_pause
-
-
-def test_outdated_report_is_ignored(scene):
-    [first] = scene.pause()
-    [second] = scene.pause(900)
-    scene.agent.report_pause(first, paused=False)
-    scene.agent.report_pause(second)
-    assert scene.free_cpus == 4
-    scene.agent.report_pause(second, paused=False, total_seconds=12)
-    assert (scene.free_cpus, scene.tenant.paused_s) == (0, 12)
-
-
 @pytest.mark.parametrize("seconds", [math.nan, -5.0, math.inf])
 def test_invalid_times_of_an_agent_stay_finite(scene, seconds):
-    [command] = scene.pause()
-    scene.agent.report_pause(command, paused=False, total_seconds=seconds)
+    scene.agent.register(**scene.reported(total_seconds=seconds, recent_seconds_ago=[seconds] * 3))
     assert 0 <= scene.tenant.paused_s < math.inf
 
 
@@ -251,7 +231,7 @@ def test_lent_cpus_cannot_be_reserved(scene):
     reserved = operation.reserve.resources.add()
     reserved.CopyFrom(resource)
     reserved.reservations.add(type=pb.Resource.ReservationInfo.DYNAMIC, role="web")
-    with pytest.raises(Conflict, match="while a task on the agent is paused"):
+    with pytest.raises(Conflict, match="while a task on the agent lends"):
         scene.world.core.operate(scene.agent.id, operation, scene.world.clock.now())
 
 
@@ -266,11 +246,11 @@ def test_reregistration_keeps_a_pause(scene):
     assert scene.free_cpus == 0
 
 
-def test_resume_during_a_disconnection_is_sent_on_reregistration(scene):
+def test_agent_that_freezes_lenders_is_told_to_thaw_them(scene):
     scene.pause()
     scene.borrow()
     scene.agent.disconnect()
-    scene.pause(None)
+    scene.agent.slows_lenders = False
     events = scene.agent.register(**scene.reported(paused=True, left_seconds=500))
     assert [e.pause_task.seconds for e in events if e.type == agent_pb2.Event.PAUSE_TASK] == [0]
     assert scene.free_cpus == 0
@@ -307,19 +287,20 @@ def test_unreachable_agent_ends_its_pauses(scene):
     assert scene.free_cpus == 1
 
 
-def test_report_of_the_thaw_after_a_failed_pause_does_not_allow_another_attempt(scene):
-    [command] = scene.pause()
-    scene.agent.report_pause(command, failed=True, message="process 7 did not stop")
-    scene.agent.report_pause(command, paused=False, message="process 7 did not stop")
+def test_new_leader_learns_the_loans_of_the_last_hour(scene):
+    report = scene.reported(total_seconds=300, recent_seconds_ago=[400, 100])
+    scene.world = scene.agent.world = scene.world.successor()
+    scene.agent.register(**report)
+    now_s = scene.world.clock.monotonic_s
+    assert scene.tenant.recent_loans == (pytest.approx((now_s - 400, now_s - 100), abs=0.1),)
+
+
+@pytest.mark.parametrize("device", ["gpus", "fpgas"])
+def test_task_with_devices_never_lends(device):
+    scene = Scene()
+    task = scene.world.cluster.frameworks[scene.owner.id].tasks["long"]
+    task.resources += Resources.parse(f"{device}:1")
     assert not scene.tenant.can_pause
-    scene.world.advance(RETRY_S + 1)
-    assert scene.tenant.can_pause
-
-
-def test_longest_lease_is_never_rounded_beyond_what_the_agent_accepts(scene):
-    for _ in range(50):
-        scene.world.advance(161.7)
-        assert scene.pause(1e9)[-1].seconds <= MAX_LEASE_S
 
 
 @pytest.mark.parametrize("hidden", ["secret", "another"])

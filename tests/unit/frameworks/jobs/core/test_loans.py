@@ -1,14 +1,12 @@
-"""Which tasks of a job may be paused, and how a pause affects its status and its timeout."""
+"""Which tasks of a job may lend their CPUs, and how a loan affects its status and its timeout."""
 
 import pytest
 
 from frameworks.jobs.cli import display
 from frameworks.jobs.core.spec import parse_job
-from master.core.offers import pauses
 from mesos_py.allocation import Pause
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_units import is_short, unit_labels
-from mesos_py.v1.agent_pb2 import Call
 from tests.kit.job_world.world import World, batch, service, system
 
 
@@ -26,7 +24,7 @@ def pause(world, process, seconds):
     plans = [[Pause(framework_id, process.host.id, process.task_id, until_s, "for bob")]]
     c.allocator.pauses = lambda: plans.pop() if plans else []
     world.set_role("other")
-    world.until(lambda: process.frozen_s, within_s=5)
+    world.until(lambda: world.status("work")["paused_instances"], within_s=5)
 
 
 @pytest.mark.parametrize(
@@ -84,12 +82,13 @@ def test_status_and_listing_show_a_paused_instance(capsys):
     status = world.status("work")
     [task] = status["tasks"]
     assert (status["running"], status["paused_instances"]) == (1, 1)
-    assert (task["state"], task["message"]) == ("paused", "for bob")
+    assert (task["state"], task["message"]) == ("paused", "lends its CPUs for bob")
     assert task["paused_seconds"] == pytest.approx(10, abs=1)
     display.show_job(status)
     display.show_jobs({"jobs": [status], "orphans": []})
     out = capsys.readouterr().out
-    assert ("1 running (1 paused)" in out, "1 instance paused" in out) == (True, True)
+    for text in "1 running (1 lending CPUs)", "1 instance lending", "lending (lent CPUs for 10":
+        assert text in out
 
     world.run_for(30)
     [task] = world.status("work")["tasks"]
@@ -97,29 +96,10 @@ def test_status_and_listing_show_a_paused_instance(capsys):
     assert task["paused_seconds"] == pytest.approx(30, abs=1)
 
 
-def test_status_shows_why_a_pause_failed(monkeypatch):
-    world, process = running()
-    pause(world, process, 30)
-    [task] = next(iter(world.core.cluster.frameworks.values())).tasks.values()
-    report = {"paused": False, "message": "process 7 did not stop"}
-    call = Call.UpdatePause(sequence=task.pause.sequence, failed=True, pause=report)
-    call.framework_id.value, call.task_id.value = task.framework_id, task.task_id
-
-    c = world.core.cluster
-    # This world treats every failure that the master logs as a bug.
-    monkeypatch.setattr(type(c.outbox), "dropped", lambda *_, **__: None)
-    pauses.on_update(c, c.agents[task.agent_id], call, world.now())
-    world.set_role("other")
-    world.run_for(1)
-
-    [task] = world.status("work")["tasks"]
-    assert task["message"] == "the last pause failed: process 7 did not stop"
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("event", ["none", "crash", "fail_over"])
 @pytest.mark.parametrize("event_after_s", [10, 120])
-def test_timeout_stops_during_a_pause(event, event_after_s):
+def test_timeout_is_extended_by_a_loan(event, event_after_s):
     world, process = running(timeout="60s", pausable=True)
 
     pause(world, process, 100)
@@ -127,8 +107,9 @@ def test_timeout_stops_during_a_pause(event, event_after_s):
     {"none": lambda: None, "crash": world.shell.crash, "fail_over": world.fail_over}[event]()
     run = world.finish_run()
 
-    assert process.paused_s > 9
-    assert process.signalled_s - process.started_s == pytest.approx(60 + process.paused_s, abs=1)
+    # A new leader's allocator ends the unused loan when the agent returns, after 3 s.
+    lent_s = min(100, event_after_s + 3) if event == "fail_over" else 100
+    assert process.signalled_s - process.started_s == pytest.approx(60 + lent_s, abs=1)
     assert "timeout" in run["message"]
 
 
@@ -146,3 +127,13 @@ def test_short_job_starts_at_once_on_a_full_cluster_and_nothing_restarts(fields)
     assert world.finish_run("short")["state"] == "succeeded"
     world.until(lambda: not world.status("long")["paused_instances"], within_s=3)
     assert world.launches("long") == world.alive("long") == long
+
+
+def test_job_on_borrowed_cpus_may_run_a_quarter_longer_than_its_timeout():
+    world = World(1, 2, checked=False)
+    world.apply(batch("long", "forever", instances=2, user="alice"))
+    world.run_for(600)
+
+    world.apply(batch("short", "run_s=124", timeout="100s", user="bob"))
+
+    assert world.finish_run("short")["state"] == "succeeded"

@@ -1,4 +1,4 @@
-"""Short work borrows the CPUs of batch tasks, which are paused instead of killed."""
+"""Short work borrows the CPUs of batch tasks, which are slowed instead of killed."""
 
 import math
 
@@ -67,7 +67,7 @@ def test_paused_task_resumes_when_the_short_task_ends_and_nobody_else_gets_its_c
     assert paused(h) == []
 
 
-def test_next_short_task_reuses_the_paused_task_and_prolongs_its_lease():
+def test_next_short_task_reuses_the_loan():
     h = busy()
     (short,) = start_short(h)
     (before,) = h.cluster.paused()
@@ -188,8 +188,8 @@ def test_short_gang_pauses_nothing_unless_all_of_it_then_fits():
 
 
 @pytest.mark.long
-def test_endless_short_work_pauses_a_task_for_a_bounded_part_of_its_life():
-    h = busy(tasks=1, size="cpus:4;mem:64", ran_s=0.0, options={"fair_share_wait_s": math.inf})
+def test_endless_short_work_borrows_for_at_most_a_fifth_of_any_hour():
+    h = busy(tasks=1, size="cpus:4;mem:64", ran_s=1e6, options={"fair_share_wait_s": math.inf})
     h.advance(100.0)
     wants(h, 1, max_task_s=120.0)
     for _ in range(200):
@@ -202,7 +202,10 @@ def test_endless_short_work_pauses_a_task_for_a_bounded_part_of_its_life():
     h.change_framework("f", needs=())
     settle(h)
     (task,) = h.cluster.tasks["a0"]
-    assert task.paused_s == pytest.approx(0.2 * (h.now_s - task.since_s), abs=120.0)
+    spans = task.recent_loans
+    hours = [sum(max(0, min(b, end) - max(a, end - 3600)) for a, b in spans) for _, end in spans]
+    assert 550 < max(hours) <= 720
+    assert task.paused_s > 5 * 550
 
 
 def test_task_is_not_paused_past_the_start_of_maintenance_that_it_would_have_ended_before():
@@ -248,15 +251,11 @@ def test_explanation_suggests_a_time_limit_only_if_that_would_start_the_need(pau
     assert paused(h) == []
 
 
-def test_short_task_leaves_a_guarantee_its_free_cpu_on_the_same_agent_until_it_ends():
+def test_short_task_does_not_borrow_where_a_free_cpu_is_kept_for_a_guarantee():
     h = busy(tasks=3)
     h.rule("idle", guarantee={"cpus": 1000})
-    (short,) = start_short(h)
-    assert (len(paused(h)), h.cluster.free("a0").scalar("cpus")) == (1, 1)
-    h.change_framework("f", needs=())
-    h.end(short)
-    settle(h)
-    assert paused(h) == []
+    wants(h, 1, max_task_s=300.0)
+    assert (settle(h), paused(h), h.revocations()) == ([], [], [])
 
 
 def test_task_past_its_bound_stays_paused_only_for_the_work_that_started_before():
@@ -308,12 +307,13 @@ def test_idle_cpus_of_a_paused_task_are_no_headroom_for_a_guarantee():
     assert settle(h) == []
 
 
-def test_explanation_gives_the_time_limit_that_ends_before_maintenance():
+@pytest.mark.parametrize(("starts_in_s", "lenders"), [(800, 0), (1000, 1)])
+def test_no_loan_begins_in_the_quarter_hour_before_maintenance(starts_in_s, lenders):
     h = busy()
-    h.change_agent("a0", windows=(Window("", "", h.now_s + 300.0, math.inf),))
-    wants(h, 1, max_task_s=600.0)
+    h.change_agent("a0", windows=(Window("", "", h.now_s + starts_in_s, math.inf),))
+    wants(h, 1, max_task_s=60.0)
     settle(h)
-    assert "maintenance starts in 5 min 0 s, and a shorter --time-limit" in h.why("f")[0]
+    assert len(paused(h)) == lenders
 
 
 @pytest.mark.parametrize(("count", "is_advised"), [(2, True), (4, False)])

@@ -1,4 +1,4 @@
-"""Pausing with the cgroup v1 and v2 freezers, by a real agent."""
+"""CPU loans on a real agent with cgroups."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import psutil
 import pytest
 
 from agent.isolation.cgroups.files import MOUNTINFO
+from agent.isolation.cgroups.teardown import CgroupKiller
 from mesos_py.host.cgroup_mounts import mounts_of
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent import cgroup_host
-from tests.kit.agent.fake_master import until_gone
-from tests.kit.agent.pauses import CrashContract, PausingHost, pausing_host
+from tests.kit.agent.fake_master import eventually
+from tests.kit.agent.loans import LendingHost, LoanContract, cgroups_of, lending_host, weight_of
 
 FLAGS = ("--isolation", "cgroups", "--cgroups-root", cgroup_host.ROOT)
 
@@ -26,7 +26,7 @@ def version(request) -> int:
 
 
 @pytest.fixture
-async def host(tmp_path: Path, version: int, lacking) -> AsyncIterator[PausingHost]:
+async def host(tmp_path: Path, version: int, lacking) -> AsyncIterator[LendingHost]:
     if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     mounts = mounts_of(MOUNTINFO.read_text())
@@ -34,7 +34,7 @@ async def host(tmp_path: Path, version: int, lacking) -> AsyncIterator[PausingHo
     if not (freezer if version == 1 else any(each.version == 2 for each in mounts)):
         pytest.skip(f"this host has no cgroup v{version} freezer")
     try:
-        async with pausing_host(tmp_path, FLAGS) as made:
+        async with lending_host(tmp_path, FLAGS) as made:
             if version == 2 and freezer:
                 # The agent prefers the v1 freezer, so hide that in a private mount namespace.
                 made.wrapper = (
@@ -50,24 +50,26 @@ async def host(tmp_path: Path, version: int, lacking) -> AsyncIterator[PausingHo
         cgroup_host.remove_all()
 
 
-class TestFreezer(CrashContract):
-    pass
+class TestCgroups(LoanContract):
+    @pytest.fixture
+    def freeze(self, version):
+        def apply(host):
+            group = cgroups_of(host.pid, "freezer" if version == 1 else "")[0]
+            assert cgroup_host.ROOT in group.path
+            CgroupKiller(version).freeze(group)
+
+        return apply
 
 
-async def test_pause_uses_the_freezer_and_sends_no_signal(host, version):
+async def test_loan_moves_four_fifths_of_a_cpu_until_the_borrower_ends(host):
     await host.start_busy()
-    await host.pause()
-    name, frozen = ("freezer.state", "FROZEN\n") if version == 1 else ("cgroup.freeze", "1\n")
-    files = [Path(group, name) for group in cgroup_host.all_groups()]
-    assert [each.read_text() for each in files if each.exists()].count(frozen) == 1
-    assert psutil.Process(host.pid).status() != psutil.STATUS_STOPPED
-    host.master.kill("t", grace_s=0)
-    await host.master.status("t", pb.TASK_KILLED)
+    borrower = await host.lend()
+    neighbour = (await host.master.status("neighbour", pb.TASK_RUNNING)).container_status
+    pids = host.pid, borrower, neighbour.executor_pid
+    await eventually(lambda: list(map(weight_of, pids)) == [0.2, 0.8, 7])
+    await eventually(lambda: weight_of(host.pid, 1) == 8)
 
-
-@pytest.mark.parametrize("flags", [("--tasks-on-exit", "end"), ("--recovery-timeout", "1s")])
-async def test_warden_kills_a_frozen_task_once_its_agent_is_gone_for_good(host, flags):
-    await host.start_busy(*flags)
-    await host.pause()
-    os.kill(host.agent.pid, signal.SIGKILL)
-    await until_gone(host.pid)
+    await host.kill()
+    os.kill(borrower, signal.SIGKILL)
+    await host.start(*host.flags)
+    await eventually(lambda: (weight_of(host.pid), weight_of(host.pid, 1)) == (1, 8))

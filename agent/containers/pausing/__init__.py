@@ -1,1 +1,0 @@
-"""Freezing and thawing of containers, with deadlines that the warden enforces."""
