@@ -171,12 +171,10 @@ class ModelAgent:
 
     def register(self):
         self.link = self.cluster.connect(self)
-        # The number of each task's latest PAUSE_TASK on this stream.
-        self._sequences = {}
         register = Call.Register(
             agent_info=self.info,
             protocol_version=1,
-            can_pause=True,
+            slows_lenders=True,
             tasks=[self._report(task) for task in self._running],
             frameworks={info.id.value: info for _, info in self._running.values()}.values(),
         )
@@ -206,7 +204,7 @@ class ModelAgent:
         if info.HasField("revocation_cost"):
             report.revocation_cost = info.revocation_cost
         if task.is_paused or task.paused_s:
-            report.pause.CopyFrom(task.clock.report())
+            report.pause.CopyFrom(task.loans.report(self.state.now_s))
         return report
 
     def receive(self, event):
@@ -225,8 +223,10 @@ class ModelAgent:
         elif event.type == Event.PAUSE_TASK:
             task = self.state.tasks.get(event.pause_task.task_id.value)
             if task is not None and not task.dying:
-                self._sequences[task] = event.pause_task.sequence
-                self._pause(task, event.pause_task.seconds)
+                if event.pause_task.seconds:
+                    self.state.pause(task, event.pause_task.seconds)
+                else:
+                    self.state.resume(task)
         else:
             assert event.type != Event.REFUSED, event
 
@@ -236,28 +236,12 @@ class ModelAgent:
         work = next(each for each in self.state.works if each.name == name)
         run_s = work.job.run_s[0 if work.job.gang else (work.launches + 1) % len(work.job.run_s)]
         loop = self.state.loop
-        clock = TaskClock(loop, run_s, lambda: self._finish(task), lambda: self._pause(task, 0))
-        task = Task(info.task_id.value, work, self.host, self.state.now_s, clock)
+        clock = TaskClock(loop, run_s, lambda: self._finish(task))
+        task = Task(info.task_id.value, work, self.host, self.state.now_s, clock, loop)
         self._running[task] = info, framework
         self.state.launch(task)
         if work.job.min_ready or work.job.pausable or work.job.scheduler == "jobs":
             self._update(info, framework, pb.TASK_RUNNING)
-
-    def _pause(self, task, lease_s):
-        """Pause a task, or resume it if `lease_s` is 0, and report that."""
-        if lease_s:
-            self.state.pause(task, lease_s)
-        else:
-            self.state.resume(task)
-        if self.link is not None:
-            info, framework = self._running[task]
-            update = Call.UpdatePause(
-                framework_id=framework.id,
-                task_id=info.task_id,
-                pause=task.clock.report(),
-                sequence=self._sequences.get(task, 0),
-            )
-            self.cluster.agent_call(self.link, Call(type=Call.UPDATE_PAUSE, update_pause=update))
 
     def _finish(self, task):
         # A gang that has lost a member cannot succeed.

@@ -2,9 +2,11 @@
 
 import math
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from master.simulator.events import EventLoop
 from master.simulator.task_clock import TaskClock
+from mesos_py.model.loans import Loans
 from tests.kit.sharing import sizes
 from tests.kit.sharing.scenario import Role
 from tests.kit.sharing.sizes import NOTHING, UNLIMITED
@@ -72,18 +74,26 @@ class Task:
     host: int
     started_s: float
     clock: TaskClock
+    loop: EventLoop
     dying: bool = False
+    loans: Loans = field(default_factory=Loans)
+    # The start and end of each ended loan, recorded independently of `loans`.
+    spans: list = field(default_factory=list)
 
     def __repr__(self):
         return f"{self.work} on h{self.host}"
 
     @property
     def is_paused(self):
-        return self.clock.is_paused
+        return self.loans.is_active
 
     @property
     def paused_s(self):
-        return self.clock.paused_s
+        return self.loans.total_s(self.loop.now_s)
+
+    @property
+    def current_pause_s(self):
+        return self.loop.now_s - self.loans.since_s if self.is_paused else 0.0
 
     @property
     def deadline_s(self):
@@ -157,18 +167,22 @@ class State:
         self._changed(text)
         self.notify("on_window")
 
-    def pause(self, task, lease_s):
+    def pause(self, task, seconds):
         """Begin or prolong a pause."""
         was_paused = task.is_paused
-        task.clock.pause(lease_s)
+        task.loans.begin(self.now_s, self.now_s + seconds)
+        # Assume the worst for bookings: the lender needs the whole extension of its time limit.
+        task.clock.set_speed(0)
         if not was_paused:
             self._changed(f"{task} is paused")
             self.notify("on_pause", task)
 
     def resume(self, task):
         if task.is_paused:
-            length_s = task.clock.current_pause_s
-            task.clock.resume()
+            length_s = task.current_pause_s
+            task.spans.append((self.now_s - length_s, self.now_s))
+            task.loans.end(self.now_s)
+            task.clock.set_speed(1)
             self._changed(f"{task} resumes")
             self.notify("on_resume", task, length_s)
 
@@ -183,7 +197,7 @@ class State:
     def end(self, task, finished):
         work = task.work
         del self.tasks[task.task_id]
-        task.clock.stop()
+        task.clock.set_speed(0)
         self.ended_s = self.now_s
         work.tasks.remove(task)
         work.wanted -= finished and not work.job.repeats

@@ -17,13 +17,16 @@ _SETTLE_S = 0.005
 # A claim can take the CPUs of a task that has just ended before the master has paused the next
 # unit in place of the one that lent them.
 _HANDOVER_S = 0.1
-# Short work may start while a unit has been paused for no more than the larger of these.
-_ALLOWED_S, _ALLOWED_PART = 60, 0.2
+_HOUR_S, _BOUND_S = 3600, 720
 
 
-def allowance_s(task, now_s):
-    """Return how much longer short work may be started on a task's CPUs."""
-    return max(_ALLOWED_S, _ALLOWED_PART * (now_s - task.started_s)) - task.paused_s
+def _lent_in_last_hour_s(task, now_s):
+    past = (max(0, end_s - max(start_s, now_s - _HOUR_S)) for start_s, end_s in task.spans)
+    return sum(past) + task.current_pause_s
+
+
+def _loan_needed_s(work):
+    return min(SHORT_LIMIT_S, 1.25 * (work.job.limit_s + 10))
 
 
 def _running_cpus(state, host):
@@ -44,7 +47,8 @@ class PausesAreJustified(Check):
 
     def on_pause(self, task):
         state, work = self.state, task.work
-        is_permitted = work.job.pausable and not work.job.min_ready
+        is_permitted = work.job.pausable and not (work.job.min_ready or work.size[2])
+        is_permitted = is_permitted and not state.scenario.plan
         self.require("pause-is-permitted", is_permitted, f"{task} does not allow pausing")
         self._require_whole_gang(work)
         [unit] = state.units([task])
@@ -69,7 +73,7 @@ class PausesAreJustified(Check):
         state, task = self.state, unit[0]
         # Of the owner's units that were paused together, the largest may have been chosen last.
         paused = (x for x in state.paused() if x.work.owner == task.work.owner)
-        recent = (x.work for x in paused if x.clock.current_pause_s < 2 * _HANDOVER_S)
+        recent = (x.work for x in paused if x.current_pause_s < 2 * _HANDOVER_S)
         last = max((work.unit_size[0] for work in recent), default=0)
         running = state.usage(task.work.owner, state.paused())[0] + last
         if cause == "share" and running <= share + EPSILON:
@@ -117,8 +121,6 @@ class PausesAreJustified(Check):
         state, victim = self.state, unit[0].work
         if claimant.owner == victim.owner:
             return "own priority" if claimant.job.priority > victim.job.priority else ""
-        if state.reservation_against(claimant, unit):
-            return "reservation"
         node, protected = victims.guarantee_of(state, victim)
         if not claimant.is_under(node) and not any(sizes.excess(state.usage(node), protected)):
             return ""
@@ -150,16 +152,6 @@ class LoansAreRepaid(Check):
             short = {x for x in state.tasks.values() if x.work.is_short and not x.is_paused}
             cpus = state.free(short)[host][0]
         self.require("loan-is-short", work.is_short or cpus >= 0, f"{task} uses lent CPUs")
-        if work.is_short:
-            self.cluster.after(_HANDOVER_S, partial(self._require_fresh_lender, task))
-
-    def _require_fresh_lender(self, task):
-        state = self.state
-        lenders = [each for each in state.paused() if each.host == task.host]
-        if lenders and task.task_id in state.tasks and state.free()[task.host][0] < 0:
-            is_within = any(allowance_s(each, state.now_s) > -_PROMPT_S for each in lenders)
-            message = f"{task} started, although {lenders} were paused for long enough"
-            self.require("pause-is-bounded", is_within, message)
 
     def on_resume(self, task, length_s):
         self.cluster.after(_SETTLE_S, partial(self._require_capacity, task.host))
@@ -170,8 +162,9 @@ class LoansAreRepaid(Check):
             self._require_bound(task)
 
     def _require_bound(self, task):
-        is_within = allowance_s(task, self.state.now_s) > -SHORT_LIMIT_S - START_S
-        self.require("pause-is-bounded", is_within, f"{task} was paused for {task.paused_s:.0f} s")
+        lent_s = _lent_in_last_hour_s(task, self.state.now_s)
+        message = f"{task} lent its CPUs for {lent_s:.0f} s of an hour"
+        self.require("pause-is-bounded", lent_s <= _BOUND_S + _HANDOVER_S, message)
 
     def _require_capacity(self, host):
         if host in self.state.agents:
@@ -197,26 +190,16 @@ class LoansAreRepaid(Check):
                 _running_cpus(state, host) + cpus * hosts.count(host) <= state.agents[host][0]
                 for host in hosts
             )
-            fits = fits and not self._relieves_a_larger_unit(unit)
-            # Short work may not use an idle guarantee, so the free CPUs may be the guarantee's.
-            idle = (sizes.excess(x, state.usage(node)) for node, x in state.guarantees.items())
-            free = sum(size[0] - _running_cpus(state, host) for host, size in state.agents.items())
-            is_lent = any(x.work.is_short and not x.is_paused for x in state.tasks.values())
-            fits = fits and (not is_lent or free - sizes.total(idle)[0] >= cpus * len(unit))
+            fits = fits and not self._outlasts_another_loan(unit)
             self.require("paused-unit-resumes", not fits, f"the CPUs of {unit} are free")
 
-    def _relieves_a_larger_unit(self, unit):
-        """Return whether the unit lends to later work than a larger unit that is past its bound.
-
-        The idle CPUs are then the larger unit's, which `pause-is-bounded` forbids to lend them.
-        """
-        state, hosts = self.state, {task.host for task in unit}
-        since_s = state.now_s - unit[0].clock.current_pause_s - _HANDOVER_S
-        others = [x for x in state.tasks.values() if x.host in hosts and x not in unit]
-        larger = (x for x in others if x.work.job.gang or x.work.size[0] > unit[0].work.size[0])
-        return any(x.work.is_short and x.started_s >= since_s for x in others) and any(
-            x.is_paused and allowance_s(x, state.now_s) < 0 for x in larger
-        )
+    def _outlasts_another_loan(self, unit):
+        """Return whether the idle CPUs may be those of a loan that ends before a short task."""
+        hosts = {task.host for task in unit}
+        others = [x for x in self.state.tasks.values() if x.host in hosts and x not in unit]
+        short = (x for x in others if x.work.is_short)
+        ends_s = max((x.started_s + _loan_needed_s(x.work) for x in short), default=0)
+        return any(x.loans.until_s < min(ends_s, unit[0].loans.until_s) for x in others)
 
 
 class ShortWorkStarts(QuietCheck):
@@ -224,8 +207,7 @@ class ShortWorkStarts(QuietCheck):
 
     def __init__(self, cluster, shares):
         super().__init__(cluster, shares)
-        plan = self.state.scenario.plan
-        self.delays_s = [_PROMPT_S + (plan.delay_s if plan else 0), self.start_s]
+        self.delays_s = [_PROMPT_S, self.start_s]
         # For each task that has a notice, the framework that it is preempted for.
         self._noticed = {}
 
@@ -281,16 +263,19 @@ class ShortWorkStarts(QuietCheck):
 
     def _may_pause(self, work, unit, rivals):
         state, victim, task = self.state, unit[0].work, unit[0]
+        if state.scenario.plan or victim.size[2]:
+            return False
         if not victim.job.pausable or _is_ending(victim, task):
             return False
         if victim.owner == work.owner and victim.job.priority >= work.job.priority:
             return False
-        if task.is_paused or allowance_s(task, state.now_s) < START_S:
+        needed_s = _loan_needed_s(work) + START_S
+        if task.is_paused or _lent_in_last_hour_s(task, state.now_s - 60) + needed_s > _BOUND_S:
             return False
         # A pause postpones the end of a limited task, on which a booking or a window may count.
         if task.deadline_s < math.inf and (rivals or state.windows()):
             return False
-        if any(window.role for window in state.windows()):
+        if any(window.role or window.start_s < state.now_s + 900 for window in state.windows()):
             return False
         return victims.is_lowest_batch(victim, state) and all(
             victims.units_within(state, work, node, self.shares.low(node))
