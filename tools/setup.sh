@@ -25,7 +25,7 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
-    docker-registry gcc postgresql python3-dev skopeo tini umoci zstd
+    docker-registry gcc postgresql python3-dev skopeo sudo tini umoci zstd
 )
 # What `make test-slurm` also needs, for Slurm's accounting.
 SLURM_PACKAGES=(mariadb-server slurmdbd)
@@ -40,7 +40,7 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_
 # Python, because pymesos needs http-parser, whose PyPI release does not build on current Python.
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 # Debian lacks Traefik, and version 3 has no Marathon provider.
-readonly TRAEFIK=.cache/traefik TRAEFIK_SPEC=traefik=2.11
+readonly TRAEFIK_VERSION=2.11
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 die() { say "$@"; exit 1; }
@@ -119,15 +119,16 @@ install_pymesos() {
     fi
 }
 
-install_traefik() {
-    [ ! -x "$TRAEFIK/bin/traefik" ] || return 0
-    command -v micromamba >/dev/null || { say "no micromamba here; the Traefik tests will skip"; return 0; }
-    say "installing Traefik into $TRAEFIK"
-    micromamba create --quiet --yes --prefix "$PWD/$TRAEFIK" --override-channels --channel conda-forge \
-        "$TRAEFIK_SPEC" </dev/null >/dev/null && return 0
-    rm -rf "$TRAEFIK"
-    [ "${CI:-}" != true ] || die "Traefik, which tests need, cannot be installed"
-    say "Traefik cannot be installed; its tests will skip"
+# Install the program $1 from conda-forge into .cache/$1. $2 is the version, as in "=2.11".
+install_from_conda_forge() {
+    [ ! -x ".cache/$1/bin/$1" ] || return 0
+    command -v micromamba >/dev/null || { say "no micromamba here; the tests of $1 will skip"; return 0; }
+    say "installing $1 into .cache/$1"
+    micromamba create --quiet --yes --prefix "$PWD/.cache/$1" --override-channels --channel conda-forge \
+        "$1${2:-}" </dev/null >/dev/null && return 0
+    rm -rf ".cache/$1"
+    [ "${CI:-}" != true ] || die "$1, which tests need, cannot be installed"
+    say "$1 cannot be installed; its tests will skip"
 }
 
 # --- Python ------------------------------------------------------------------------------------
@@ -267,7 +268,11 @@ main() {
         install_test_packages "${packages[@]}"
         install_pymesos
     fi
-    [ "${1:-}" != --with-test-packages ] || install_traefik
+    if [ "${1:-}" = --with-test-packages ]; then
+        install_from_conda_forge traefik "=$TRAEFIK_VERSION"
+        install_from_conda_forge conda
+        install_from_conda_forge uv
+    fi
     wait
 }
 

@@ -127,13 +127,12 @@ class Launcher:
             container.stop_signal = name
             self.kill(container_id, Signal.TERM)
 
-    def notify(self, container_id: str, name: str) -> None:
+    def notify(self, container_id: str, name: str, *, is_notice: bool = False) -> None:
         """Send a signal to the program of a running container."""
-        container = self._containers.tracked.get(container_id)
-        if container_id in self.supervisors:
+        if container_id in self.supervisors and not is_notice:
             self.supervisors.send(container_id, NOTIFY, SIGNALS[name])
-        elif container is not None and container.pid:
-            self.signals.notify(self._containers.target(container), SIGNALS[name])
+        elif target := (self.signal_targets(container_id) or {}).get(MAIN):
+            self.signals.notify(target, SIGNALS[name], is_notice=is_notice)
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
         """Return a `Target` for signaling the main program and each sidecar, by name."""

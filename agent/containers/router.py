@@ -20,7 +20,7 @@ class Containerizer(Protocol):
 
     def stop(self, container_id: str, name: str) -> None: ...
 
-    def notify(self, container_id: str, name: str) -> None: ...
+    def notify(self, container_id: str, name: str, *, is_notice: bool = False) -> None: ...
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None: ...
 
@@ -34,7 +34,7 @@ class Containerizer(Protocol):
 def send_signal(launcher: Containerizer, effect: KillContainer | SignalContainer) -> None:
     """Carry out an effect that signals a container."""
     if isinstance(effect, SignalContainer):
-        launcher.notify(effect.container_id, effect.name)
+        launcher.notify(effect.container_id, effect.name, is_notice=effect.is_notice)
     elif effect.stop_signal is not None:
         launcher.stop(effect.container_id, effect.stop_signal)
     else:
@@ -77,8 +77,8 @@ class Router:
     def stop(self, container_id: str, name: str) -> None:
         self._owner(container_id).stop(container_id, name)
 
-    def notify(self, container_id: str, name: str) -> None:
-        self._owner(container_id).notify(container_id, name)
+    def notify(self, container_id: str, name: str, *, is_notice: bool = False) -> None:
+        self._owner(container_id).notify(container_id, name, is_notice=is_notice)
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
         return self._owner(container_id).signal_targets(container_id)

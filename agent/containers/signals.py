@@ -5,9 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, Protocol
 
-from agent.os_level.signalling.targets import Target, notify
+from agent.os_level.signalling.targets import Target, notify, notify_if_handled
+
+
+class StopRecords(Protocol):
+    """The agent core's knowledge about the tasks that are stopping."""
+
+    def stop_options(self, container_id: str) -> tuple[str, float]: ...
+
+    def on_signalled(self, container_id: str, text: str) -> None: ...
 
 
 class TaskSignals:
@@ -18,6 +26,7 @@ class TaskSignals:
         self._flush = flush
         # Whether the warden's protocol version supports the "stop" message.
         self.can_stop = True
+        self.records: StopRecords | None = None
         # The "stop" message of each container, kept for resending if the warden is replaced.
         self._stops: dict[str, list[Any]] = {}
         # One thread keeps the signals in order.
@@ -27,12 +36,19 @@ class TaskSignals:
         """Ask the warden to stop a task, signaling its program before the children. Idempotent."""
         name, *where = target
         self._stops[name] = ["stop", name, [number, *where]]
+        if self.records is not None:
+            self._stops[name].append(self.records.stop_options(name))
         self._send(self._stops[name])
         self._flush()
 
-    def notify(self, target: Target, number: int) -> None:
-        """Send one signal to a task's program, in the background."""
-        asyncio.get_running_loop().run_in_executor(self._thread, notify, target, number)
+    def on_signalled(self, container_id: str, text: str) -> None:
+        if self.records is not None:
+            self.records.on_signalled(container_id, text)
+
+    def notify(self, target: Target, number: int, *, is_notice: bool = False) -> None:
+        """Signal a task's program in the background. A notice is sent only if it is handled."""
+        send = notify_if_handled if is_notice else notify
+        asyncio.get_running_loop().run_in_executor(self._thread, send, target, number)
 
     def forget(self, container_id: str) -> None:
         self._stops.pop(container_id, None)

@@ -419,6 +419,15 @@ class AgentCore:
     def on_kill_requested(self, container_id: str, signal: Signal, now: Now) -> None:
         container_events.kill_requested(self.state, container_id, signal, now)
 
+    def stop_options(self, container_id: str) -> tuple[str, float]:
+        """Return the kill mode and the grace period of a container that is stopping."""
+        return command_tasks.stop_options(self.state.containers.get(container_id))
+
+    def on_signalled(self, container_id: str, text: str) -> None:
+        """Record which programs have got the stop signal, for the task's final status."""
+        if (executor := self.state.containers.get(container_id)) is not None:
+            executor.signalled = text
+
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now
     ) -> None:

@@ -111,6 +111,7 @@ async def wire(
     uploads = partial(from_leader, base.detector, base.identity)
     fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics, uploads)
     launcher = _posix_launcher(base, shell, fetcher, sandboxes)
+    launcher.signals.records = core
     link = shutdown.link = _master_link(base, shell)
     docker = containerizers.docker_launcher(
         dataclasses.asdict(flags), core_settings, shell, fetcher, metrics, launcher.signals

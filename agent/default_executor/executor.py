@@ -17,6 +17,7 @@ from agent.default_executor.groups import GRACE_S, Groups, TimerHandle
 from agent.default_executor.processes import TaskProcesses
 from agent.default_executor.program import NO_SWITCH_USER, limits_of
 from agent.fetcher.fetcher import Limits
+from agent.os_level.signalling.ordered_stops import Order
 from mesos_py.builders.tasks import task_status
 from mesos_py.errors import MesosPyError
 from mesos_py.executor import ExecutorClient, ExecutorEnvironment
@@ -115,9 +116,9 @@ class DefaultExecutor:
         assert self._processes is not None
         self._processes.signal(task_id, number)
 
-    def stop(self, task_id: str, number: int) -> None:
+    def stop(self, task_id: str, order: Order) -> None:
         assert self._processes is not None
-        self._processes.stop(task_id, number)
+        self._processes.stop(task_id, order)
 
     def report(
         self,

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from agent.core.state.records import Exit, Reason, State
+from agent.os_level.signalling.ordered_stops import Order
 from mesos_py.model.stopping import SIGNALS, signal_name
 from mesos_py.v1 import types_pb2 as pb
 
@@ -34,7 +35,7 @@ class Host(Protocol):
         """
         ...
 
-    def stop(self, task_id: str, number: int) -> None:
+    def stop(self, task_id: str, order: Order) -> None:
         """Stop a task gracefully, sending the signal to its program before any child processes."""
         ...
 
@@ -150,7 +151,7 @@ class Groups:
         task.kill_timers.append(force)
         if first and task.info.kill_policy.HasField("stop"):
             name = signal_name("signal", task.info.kill_policy.stop.signal or "SIGTERM")
-            self._host.stop(task_id, SIGNALS[name])
+            self._host.stop(task_id, Order(SIGNALS[name], grace_s=grace_s))
         elif first:
             self._host.signal(task_id, signal.SIGTERM)
 

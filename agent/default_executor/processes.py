@@ -23,7 +23,7 @@ from agent.os_level.processes import (
     leads_session,
     start_ticks,
 )
-from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import Spawner, StartError, StartRequest
 from agent.os_level.users import User, Users
@@ -176,14 +176,14 @@ class TaskProcesses:
         else:
             self._processes.signal(task_id, number)
 
-    def stop(self, task_id: str, number: int) -> None:
+    def stop(self, task_id: str, order: Order) -> None:
         """Stop a task gracefully, sending the signal to its program before any child processes."""
         pid = dict(self._processes.running()).get(task_id)
         if pid is None:
-            self.signal(task_id, number)
+            self.signal(task_id, order.number)
             return
         self._processes.spare(task_id)
-        self._stops.begin(Target(task_id, pid, start_ticks(pid)), number)
+        self._stops.begin(Target(task_id, pid, start_ticks(pid)), order)
         self._advance_stops()
 
     def _advance_stops(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from mesos_py.base.spelling import did_you_mean
+from mesos_py.config import fields
 from mesos_py.config.types import duration_s, duration_text
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import GraceLimits, KillPolicy
@@ -12,6 +13,9 @@ from mesos_py.v1.types_pb2 import GraceLimits, KillPolicy
 # The default kill grace period of `mesos-py run` and of jobs.
 DEFAULT_GRACE_S: Final = 10.0
 DEFAULT_NOTICE_SIGNAL: Final = "SIGUSR1"
+# These signals only tell a program something, so a program without a handler does not get them.
+NOTICE_SIGNALS: Final = ("SIGHUP", "SIGUSR1", "SIGUSR2")
+DEFAULT_KILL_MODE: Final = "program"
 
 _STANDARD: Final = (
     "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP "
@@ -63,6 +67,11 @@ def notice_signal_name(field: str, value: object) -> str:
     return name
 
 
+def kill_mode(field: str, value: object) -> str:
+    """Validate the choice of who gets the stop signal first. Raises InvalidValue."""
+    return fields.choice(field, value, DEFAULT_KILL_MODE, "main", "all")
+
+
 def parse_notice(field: str, value: object, limit_field: str, limit_s: float | None) -> Notice:
     """Parse "[SIGNAL@]DURATION", a warning signal that is sent before a time limit.
 
@@ -98,6 +107,7 @@ def ordered_stop(
     after_s: float | None = None,
     notice: Notice | None = None,
     preemption_signal: str = "",
+    mode: str = DEFAULT_KILL_MODE,
 ) -> KillPolicy.Stop:
     """Build a `KillPolicy.Stop`, which signals the main program before its child processes.
 
@@ -106,6 +116,7 @@ def ordered_stop(
         after_s: The run time after which the agent stops the task, which ends as overdue.
         notice: A warning signal to send before `after_s`.
         preemption_signal: Replaces `signal` on a preemption, a drain or the agent's shutdown.
+        mode: "main" signals the task's first process instead, and "all" every process at once.
 
     Raises:
         InvalidValue: A signal is unknown, or the notice is not within `after_s`.
@@ -113,6 +124,8 @@ def ordered_stop(
     stop = KillPolicy.Stop(signal=stop_signal_name("signal", signal) if signal else None)
     if preemption_signal:
         stop.preemption_signal = stop_signal_name("preemption_signal", preemption_signal)
+    if kill_mode("mode", mode) != DEFAULT_KILL_MODE:
+        stop.mode = mode
     if after_s is not None:
         stop.after.nanoseconds = int(after_s * 1e9)
     if notice is not None:
@@ -131,6 +144,8 @@ def check_kill_policy(policy: KillPolicy) -> None:
         times |= {"stop.after": stop.after, "stop.notice_after": stop.notice_after}
         if stop.signal:
             stop_signal_name("kill_policy.stop.signal", stop.signal)
+        if stop.mode:
+            kill_mode("kill_policy.stop.mode", stop.mode)
         if stop.preemption_signal:
             stop_signal_name("kill_policy.stop.preemption_signal", stop.preemption_signal)
         if stop.notice_signal or stop.HasField("notice_after"):

@@ -9,13 +9,18 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
 
 # What the agents of this release advertise in `AgentInfo.task_features`.
-TASK_FEATURES: Final = ("setup", "sidecars", "templates", "preemption_signal")
+TASK_FEATURES: Final = ("setup", "sidecars", "templates", "preemption_signal", "kill_mode")
 
 
 def features_of(task: TaskInfo) -> list[str]:
     """Return the names of the features that a task uses."""
     used = [field.name for field, _ in task.ListFields() if field.name in TASK_FEATURES]
-    return [*used, "preemption_signal"] if task.kill_policy.stop.preemption_signal else used
+    stop = task.kill_policy.stop
+    return (
+        used
+        + ["preemption_signal"] * bool(stop.preemption_signal)
+        + ["kill_mode"] * bool(stop.mode)
+    )
 
 
 def missing_feature(agent: AgentInfo, features: Iterable[str]) -> str:

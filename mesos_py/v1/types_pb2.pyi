@@ -1818,6 +1818,7 @@ class KillPolicy(_message.Message):
         NOTICE_SIGNAL_FIELD_NUMBER: _builtins.int
         NOTICE_AFTER_FIELD_NUMBER: _builtins.int
         PREEMPTION_SIGNAL_FIELD_NUMBER: _builtins.int
+        MODE_FIELD_NUMBER: _builtins.int
         signal: _builtins.str
         """A name such as "SIGINT". Default: the image's STOPSIGNAL, or else SIGTERM."""
         notice_signal: _builtins.str
@@ -1825,6 +1826,10 @@ class KillPolicy(_message.Message):
         preemption_signal: _builtins.str
         """Replaces `signal` if a command task is preempted, or its agent is drained or shut down. A
         kill request with a `stop` replaces both signals.
+        """
+        mode: _builtins.str
+        """Who gets the signal first: "program" (the default), "main" for the first process, or "all".
+        Ignored in a kill request.
         """
         @_builtins.property
         def after(self) -> Global___DurationInfo:
@@ -1844,17 +1849,22 @@ class KillPolicy(_message.Message):
             notice_signal: _builtins.str | None = ...,
             notice_after: Global___DurationInfo | None = ...,
             preemption_signal: _builtins.str | None = ...,
+            mode: _builtins.str | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "mode", b"mode", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_mode", b"_mode", "_notice_signal", b"_notice_signal", "_preemption_signal", b"_preemption_signal", "_signal", b"_signal", "after", b"after", "mode", b"mode", "notice_after", b"notice_after", "notice_signal", b"notice_signal", "preemption_signal", b"preemption_signal", "signal", b"signal"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__mode: _TypeAlias = _typing.Literal["mode"]  # noqa: Y015
+        _WhichOneofArgType__mode: _TypeAlias = _typing.Literal["_mode", b"_mode"]  # noqa: Y015
         _WhichOneofReturnType__notice_signal: _TypeAlias = _typing.Literal["notice_signal"]  # noqa: Y015
         _WhichOneofArgType__notice_signal: _TypeAlias = _typing.Literal["_notice_signal", b"_notice_signal"]  # noqa: Y015
         _WhichOneofReturnType__preemption_signal: _TypeAlias = _typing.Literal["preemption_signal"]  # noqa: Y015
         _WhichOneofArgType__preemption_signal: _TypeAlias = _typing.Literal["_preemption_signal", b"_preemption_signal"]  # noqa: Y015
         _WhichOneofReturnType__signal: _TypeAlias = _typing.Literal["signal"]  # noqa: Y015
         _WhichOneofArgType__signal: _TypeAlias = _typing.Literal["_signal", b"_signal"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__mode) -> _WhichOneofReturnType__mode | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__notice_signal) -> _WhichOneofReturnType__notice_signal | None: ...
         @_typing.overload
@@ -3154,6 +3164,7 @@ class TaskStatus(_message.Message):
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     EXTRA_SECONDS_FIELD_NUMBER: _builtins.int
+    SIGNALLED_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
     MACHINE_DOWN_FIELD_NUMBER: _builtins.int
@@ -3173,6 +3184,8 @@ class TaskStatus(_message.Message):
     """
     extra_seconds: _builtins.float
     """In TASK_RUNNING: the time that the agent adds to the limit of a task on borrowed CPUs."""
+    signalled: _builtins.str
+    """In the final update of a stopped task: which programs got the stop signal."""
     wait_reason: _builtins.str
     """In TASK_STARTING: what a slow launch is waiting for on the agent, such as an image pull."""
     sidecar_exits: _builtins.str
@@ -3224,13 +3237,14 @@ class TaskStatus(_message.Message):
         not_on_agent: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
         extra_seconds: _builtins.float | None = ...,
+        signalled: _builtins.str | None = ...,
         wait_reason: _builtins.str | None = ...,
         sidecar_exits: _builtins.str | None = ...,
         machine_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -3248,6 +3262,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
     _WhichOneofReturnType__sidecar_exits: _TypeAlias = _typing.Literal["sidecar_exits"]  # noqa: Y015
     _WhichOneofArgType__sidecar_exits: _TypeAlias = _typing.Literal["_sidecar_exits", b"_sidecar_exits"]  # noqa: Y015
+    _WhichOneofReturnType__signalled: _TypeAlias = _typing.Literal["signalled"]  # noqa: Y015
+    _WhichOneofArgType__signalled: _TypeAlias = _typing.Literal["_signalled", b"_signalled"]  # noqa: Y015
     _WhichOneofReturnType__source: _TypeAlias = _typing.Literal["source"]  # noqa: Y015
     _WhichOneofArgType__source: _TypeAlias = _typing.Literal["_source", b"_source"]  # noqa: Y015
     _WhichOneofReturnType__timestamp: _TypeAlias = _typing.Literal["timestamp"]  # noqa: Y015
@@ -3272,6 +3288,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__sidecar_exits) -> _WhichOneofReturnType__sidecar_exits | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__signalled) -> _WhichOneofReturnType__signalled | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__source) -> _WhichOneofReturnType__source | None: ...
     @_typing.overload

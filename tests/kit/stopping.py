@@ -111,6 +111,19 @@ class StoppingContract:
         assert host.output_at_end(task) == ["ready", "noticed", *STOPPED[1:]]
         until(lambda: host.status("limited")["ended"])
         assert host.status("limited")["ended"][0]["exit_code"] == 124
+        assert "SIGUSR2 went to sh" in host.status("limited")["ended"][0]["message"]
+
+        task = host.start(
+            "deaf", command="echo ready; sleep 1000", timeout="2s", timeout_notice="1s"
+        )
+        until(lambda: host.status("deaf")["ended"])
+        assert host.status("deaf")["ended"][0]["exit_code"] == 124
+
+        # This script waits for a worker that it does not signal.
+        waits = 'trap "wait; exit" $SIGNAL; sh -c "$WORKER" & wait'
+        task = host.start("all", command=waits, kill_mode="all", kill_grace="1h")
+        host.cli("kill", task["task_id"])
+        assert host.output_at_end(task) == ["ready", "worker finished"]
 
         task = host.start("preempted")
         host.cli("run", "--precedence", "5", "--cpus", "2", "true")

@@ -60,10 +60,10 @@ class ContainerControl:
                 ticks = start_ticks(found.pid)
                 container.target = Target(container.container_id, found.pid, ticks, has_init=True)
 
-    async def notify(self, container: Container, number: int) -> None:
+    async def notify(self, container: Container, number: int, *, is_notice: bool = False) -> None:
         """Send a signal to the container's program."""
         if self.signals is not None and container.target is not None:
-            self.signals.notify(container.target, number)
+            self.signals.notify(container.target, number, is_notice=is_notice)
             return
         try:
             await self._engine.kill(container.docker_id, number)

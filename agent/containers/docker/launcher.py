@@ -212,11 +212,11 @@ class DockerLauncher:
             container.stop_signal = name
         self.kill(container_id, Signal.TERM)
 
-    def notify(self, container_id: str, name: str) -> None:
+    def notify(self, container_id: str, name: str, *, is_notice: bool = False) -> None:
         """Send a signal to the program of a running container."""
         container = self._containers.get(container_id)
         if container is not None and container.phase is Phase.RUNNING:
-            self._spawn(self._control.notify(container, SIGNALS[name]))
+            self._spawn(self._control.notify(container, SIGNALS[name], is_notice=is_notice))
 
     def signal_targets(self, container_id: str) -> dict[str, Target] | None:
         """Return the `Target` for signaling a container directly, or None if it has none."""

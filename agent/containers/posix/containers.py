@@ -169,6 +169,8 @@ class Containers:
             self.fail(container_id, detail, never_ran=True)
         elif event == "ended":
             self.ended(container_id, Exit(detail))
+        elif event == "signalled":
+            self.signals.on_signalled(container_id, detail)
         elif is_nested_id(container_id):
             self.nested_processes.on_warden_message(event, container_id, detail)
         else:

@@ -14,7 +14,7 @@ from typing import Final
 
 from agent.containers.supervisor.protocol import NAME_VARIABLE, Program
 from agent.os_level import processes
-from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError
 
@@ -57,7 +57,7 @@ class Children:
         # the supervisor is killed.
         self._spawner = Spawner(work_dir, sessions=False)
         self._processes = processes.Processes(marker=_MARKER)
-        self._stops = OrderedStops()
+        self._stops = OrderedStops(_report_signals)
         self._running: dict[str, Child] = {}
 
     def start(self, program: Program, *, has_stdin: bool = False) -> Child:
@@ -79,7 +79,9 @@ class Children:
             child.stop_signal = number or child.program["stop_signal"]
             child.kill_s = time.monotonic() + grace_s
             self._processes.spare(child.name)
-            self._stops.begin(child.target, child.stop_signal)
+            grace_s = min(grace_s, child.program["grace_s"])
+            order = Order(child.stop_signal, child.program["kill_mode"], grace_s)
+            self._stops.begin(child.target, order)
 
     def due_s(self) -> float:
         """Return the monotonic time at which to call `advance` if no child exits before then."""
@@ -118,5 +120,11 @@ class Children:
         for pid in processes.children():
             if processes.container_of(pid, _MARKER) == child.name:
                 target = Target(child.name, pid, processes.start_ticks(pid))
-                self._stops.begin(target, child.stop_signal)
+                self._stops.begin(target, Order(child.stop_signal))
                 return
+
+
+def _report_signals(name: str, text: str) -> None:
+    if name == "main":
+        with contextlib.suppress(OSError):
+            os.write(2, f"mesos-py: {text}\n".encode())

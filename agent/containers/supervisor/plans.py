@@ -14,10 +14,12 @@ from agent.core.tasks import sidecars
 from agent.os_level.spawn import StartRequest
 from mesos_py.model.images import has_image
 from mesos_py.model.sidecars import MAIN
-from mesos_py.model.stopping import SIGNALS, grace_of, signal_name
+from mesos_py.model.stopping import DEFAULT_KILL_MODE, SIGNALS, grace_of, signal_name
 from mesos_py.v1 import types_pb2 as pb
 
 _DEFAULT_GRACE_S: Final = 10.0
+# The default of --revocation-kill-grace. A supervisor is not told that a preemption cuts the grace.
+_PREEMPTION_GRACE_S: Final = 30.0
 
 
 def build_plan(
@@ -46,13 +48,16 @@ def build_plan(
             name=name,
             request=request,
             stop_signal=SIGNALS[signal_name("kill_signal", stop)] if stop else signal.SIGTERM,
+            kill_mode=(policy.stop.mode if name == MAIN else "") or DEFAULT_KILL_MODE,
+            grace_s=min(grace_of(policy) or _DEFAULT_GRACE_S, _PREEMPTION_GRACE_S),
             timeout_s=process.timeout.nanoseconds / 1e9,
             pid_file=pid_file,
         )
 
     [task] = spec.holders
     assert isinstance(task, pb.TaskInfo)
-    grace_s = grace_of(task.kill_policy)
+    policy: pb.KillPolicy = task.kill_policy
+    grace_s = grace_of(policy)
     return Plan(
         setup=[program(sidecars.spec_of(spec, each), each) for each in task.setup],
         sidecars=[program(sidecars.spec_of(spec, each), each) for each in task.sidecars],

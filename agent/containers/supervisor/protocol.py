@@ -35,6 +35,9 @@ class Program(TypedDict):
     name: str
     request: StartRequest
     stop_signal: int
+    kill_mode: str
+    # The grace period to expect if the agent stops the program.
+    grace_s: float
     # The program's time limit, or 0 for no limit.
     timeout_s: float
     # The file that runc creates once the container has started, or "" for a host process.

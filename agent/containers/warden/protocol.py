@@ -5,6 +5,7 @@ Agent to warden:
     ["start", request]                       start a container (see spawn.StartRequest)
     ["signal", id, number]                   signal all processes of a container or probe
     ["stop", id, [number, pid, ticks, init]] stop a container of any runtime (see ordered_stops)
+    ["stop", id, [...], [mode, grace]]       the same, with "signalled" replies, since version 7
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
     ["forget", id]                           drop a result that the agent has checkpointed
@@ -19,6 +20,7 @@ Warden to agent:
     ["probing", id, pid]                     a probe or nested container started
     ["probed", id, [status, output, reason]] it exited, or failed to start (status null)
     ["unprobed", id, reason]                 it was not attempted
+    ["signalled", id, text]                  which programs have got the stop signal so far
 
 When an agent reconnects, the warden first sends:
 
@@ -40,7 +42,7 @@ _LENGTH: Final = struct.Struct(">I")
 # Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
 # Protocol version. After an upgrade, the agent may talk to an older warden.
-VERSION: Final = 6
+VERSION: Final = 7
 # The first version with nested containers.
 NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.

@@ -33,7 +33,7 @@ from agent.os_level.processes import (
     reset_oom_score,
 )
 from agent.os_level.sandbox import open_root
-from agent.os_level.signalling.ordered_stops import OrderedStops
+from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError, StartRequest, for_joining
 from mesos_py.base.prctl import become_subreaper
@@ -88,7 +88,9 @@ class Warden:
         self._listener: socket.socket | None = None
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
-        self._stops = OrderedStops()
+        self._stops = OrderedStops(self._on_signalled)
+        # Whether the agent is new enough to understand "signalled".
+        self._reports_signals = False
         # The exit statuses of containers whose main process exited during a graceful stop. Each
         # status is held back until `_stops` finds that the container's other processes have exited
         # too.
@@ -132,6 +134,10 @@ class Warden:
         self._stops.advance()
         for container_id in [each for each in self._outlived if each not in self._stops]:
             self._on_exit(container_id, self._outlived.pop(container_id))
+
+    def _on_signalled(self, container_id: str, text: str) -> None:
+        if self._reports_signals and self._link is not None:
+            self._replies.append(["signalled", container_id, text])
 
     def _is_idle(self) -> bool:
         # Docker containers are not in `_processes`, so also check whether the warden still has to
@@ -286,7 +292,9 @@ class Warden:
         elif message[0] == "stop":
             number, *where = message[2]
             self._processes.spare(message[1])
-            self._stops.begin(Target(message[1], *where), number)
+            self._reports_signals = len(message) > 3
+            options = message[3] if self._reports_signals else ()
+            self._stops.begin(Target(message[1], *where), Order(number, *options))
         elif message[0] == "forget":
             self._results.pop(message[1], None)
         elif message[0] == "on_agent_loss":

@@ -291,6 +291,8 @@ class AgentState:
             status.extra_seconds = task.extra_s
         if exit is not None:
             exit.fill(status)
+            if task.executor.signalled:
+                status.signalled = task.executor.signalled
         if limitation is not None:
             status.limitation.CopyFrom(limitation)
         if returned:

@@ -141,6 +141,8 @@ class SignalContainer:
 
     container_id: str
     name: str
+    # Whether to skip a program without a handler, which the signal would kill.
+    is_notice: bool = False
 
 
 @dataclass(slots=True)

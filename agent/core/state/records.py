@@ -297,6 +297,8 @@ class Executor:
     forced: bool = False
     # When the grace period began. It is not checkpointed.
     stopping_since_s: float | None = None
+    # Which programs have got the stop signal.
+    signalled: str = ""
     cause: Cause | None = None
     # Whether a command task was asked to die. It then ends as TASK_KILLED, however it exits.
     killed: bool = False

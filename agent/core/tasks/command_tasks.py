@@ -12,7 +12,7 @@ from agent.core.tasks import completion_deadline, loans, time_limits
 from agent.core.tasks.time_limits import Limit
 from mesos_py.base.clock import Now
 from mesos_py.base.human_units import format_duration
-from mesos_py.model.stopping import SIGNALS
+from mesos_py.model.stopping import DEFAULT_GRACE_S, DEFAULT_KILL_MODE, NOTICE_SIGNALS, SIGNALS
 from mesos_py.model.task_states import may_follow
 from mesos_py.model.task_units import unit_labels
 from mesos_py.v1 import agent_pb2
@@ -110,7 +110,8 @@ def send_signal(s: AgentState, event: agent_pb2.Event.SignalTask) -> None:
     elif event.signal not in SIGNALS:
         s.drop("unknown signal", signal=event.signal)
     else:
-        s.effects.append(SignalContainer(task.executor.container_id, event.signal))
+        is_notice = event.signal in NOTICE_SIGNALS
+        s.effects.append(SignalContainer(task.executor.container_id, event.signal, is_notice))
 
 
 def on_deadline(s: AgentState, executor: Executor, now: Now) -> None:
@@ -141,15 +142,27 @@ def _kill_overdue(s: AgentState, task: Task, now: Now) -> None:
         s.terminate(executor, 0.0, now)
 
 
-def _cut_short(task: Task, now: Now) -> str:
-    """Return a suffix for the final status message if the task's grace period ran out, or "".
+def stop_options(executor: Executor | None) -> tuple[str, float]:
+    """Return the kill mode and the grace period of a container that is stopping."""
+    if executor is None or not executor.tasks:
+        return DEFAULT_KILL_MODE, DEFAULT_GRACE_S
+    task = next(iter(executor.tasks.values()))
+    grace_s = _task_grace_s(task, DEFAULT_GRACE_S)
+    if executor.deadline_s is not None and executor.stopping_since_s is not None:
+        grace_s = executor.deadline_s - executor.stopping_since_s
+    return task.info.kill_policy.stop.mode or DEFAULT_KILL_MODE, grace_s
+
+
+def _describe_stop(task: Task, now: Now) -> str:
+    """Return a suffix for the final status: who got the signal, and whether SIGKILL followed.
 
     Only tasks that set `kill_policy.stop` get the suffix.
     """
-    since_s = task.executor.stopping_since_s
-    if since_s is None or not task.executor.forced or task.stop_signal is None:
-        return ""
-    return f"; its grace period ran out after {format_duration(now.monotonic_s - since_s)}"
+    executor, since_s = task.executor, task.executor.stopping_since_s
+    text = f"; {executor.signalled}" if executor.signalled else ""
+    if since_s is None or not executor.forced or task.stop_signal is None:
+        return text
+    return f"{text}; its grace period ran out after {format_duration(now.monotonic_s - since_s)}"
 
 
 def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
@@ -173,7 +186,7 @@ def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
         # before the agent notices that the task has already exited.
         in_time = exit.status == 0 and executor.cause == completion_deadline.cause(task.info)
         if executor.cause is not None and not (in_time or exit.is_complete):
-            message = executor.cause.message + _cut_short(task, now)
+            message = executor.cause.message + _describe_stop(task, now)
             message += f". {exit.failure}" if exit.failure else ""
             s.report_cause(task, executor.cause._replace(message=message), now, exit)
             continue
@@ -181,7 +194,7 @@ def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
             state = pb.TASK_KILLED
         else:
             state = pb.TASK_FINISHED if exit.status == 0 else pb.TASK_FAILED
-        message = (exit.failure or exit.text("Command")) + _cut_short(task, now)
+        message = (exit.failure or exit.text("Command")) + _describe_stop(task, now)
         if task.unhealthy:
             message = f"{task.unhealthy}; {message}"
         if executor.last_limitation and state == pb.TASK_FAILED:

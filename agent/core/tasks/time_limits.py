@@ -70,4 +70,4 @@ def notify(s: AgentState, task: Task) -> None:
     task.was_notified = True
     s.journal.task(task)
     name = signal_name("notice_signal", task.info.kill_policy.stop.notice_signal)
-    s.effects.append(SignalContainer(task.executor.container_id, name))
+    s.effects.append(SignalContainer(task.executor.container_id, name, is_notice=True))

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
+from typing import Final
 
 from agent.os_level.processes import read_file, start_ticks, stat_fields
-from agent.os_level.stopping import Process
+from agent.os_level.stopping import Process, send
+
+_PF_FORKNOEXEC: Final = 0x40
 
 
 def is_alive(process: Process) -> bool:
@@ -30,11 +34,43 @@ def catches(process: Process, number: int) -> bool:
 
 def awaits(process: Process, number: int) -> bool:
     """Return whether a process seems to take a signal through `signalfd` or `sigwait`."""
-    return _is_in_mask(process, b"SigBlk", number) or b"sigtimedwait" in read(process, "wchan")
+    if _is_in_mask(process, b"SigBlk", number):
+        return True
+    if b"sigtimedwait" not in read(process, "wchan"):
+        return False
+    # `sigwait` unblocks the signals that it waits for. Their set is the call's first argument.
+    try:
+        address = int(read(process, "syscall").split()[1], 16)
+        with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:  # noqa: PTH123
+            mask = int.from_bytes(os.pread(memory.fileno(), 8, address), sys.byteorder)
+    except (OSError, IndexError, OverflowError):
+        return True  # Without root, the kernel may deny these reads.
+    return bool(mask >> (number - 1) & 1)
 
 
 def ignores(process: Process, number: int) -> bool:
     return _is_in_mask(process, b"SigIgn", number)
+
+
+def pending_signals(process: Process) -> set[int]:
+    """Return the signals that were sent to a process and that it has not handled yet."""
+    mask = int(_status_field(process, b"ShdPnd") or b"0", 16)
+    return {number for number in range(1, 65) if mask >> (number - 1) & 1}
+
+
+def is_fork(process: Process) -> bool:
+    """Return whether a process is a copy of its parent, which has executed no other program."""
+    fields = stat_fields(process.pid)
+    return len(fields) > 6 and bool(int(fields[6]) & _PF_FORKNOEXEC)
+
+
+def may_signal(process: Process) -> bool:
+    """Return False if a process belongs to another user and the caller is not root."""
+    try:
+        send(process, 0)
+    except PermissionError:
+        return False
+    return True
 
 
 def is_init(process: Process) -> bool:

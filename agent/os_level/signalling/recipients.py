@@ -2,7 +2,8 @@
 
 The main process is often a shell that only waits for the program. A shell passes no signal on, and
 it runs a trap only after its foreground command has exited. The signal is therefore sent to the
-commands that the shell waits for. The children of an ordinary program are not signalled.
+commands that the shell waits for. The same goes for a launcher such as `uv run`. The children of an
+ordinary program are not signalled.
 """
 
 from __future__ import annotations
@@ -13,36 +14,35 @@ from collections.abc import Collection
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from agent.os_level.signalling import traps
+from agent.os_level.signalling import shapes, traps
 from agent.os_level.signalling.process_facts import (
-    awaits,
     catches,
     descriptor,
     ignores,
     is_alive,
-    is_asleep,
     is_runnable,
+    may_signal,
     program_name,
     read,
 )
+from agent.os_level.signalling.shapes import SHELLS, handles
 from agent.os_level.stopping import Process, ProcessTable
 
-_SHELLS: Final = frozenset({b"sh", b"ash", b"bash", b"dash", b"ksh", b"mksh", b"zsh"})
-# Wrapper programs that exit when their child exits. The signal goes to the child, because a
-# signalled wrapper would die at once, kill the child within seconds, or signal the whole process
-# group.
-_WRAPPERS: Final = frozenset({b"flock", b"runuser", b"su", b"time", b"timeout"})
+# Launchers are recognized by their arguments. These common ones are also known by name, because
+# their arguments no longer match once a script has replaced itself with `exec`.
+_WRAPPERS: Final = frozenset(
+    {b"flock", b"runuser", b"su", b"time", b"timeout", b"micromamba", b"sudo", b"tini", b"uv"}
+)
 # Programs that run a series of commands. They forward only some signals, and often only to an
 # intermediate shell, so their commands are signalled directly.
 _RUNNERS: Final = frozenset({b"gmake", b"make", b"npm", b"xargs"})
-_LAUNCHERS: Final = _SHELLS | _WRAPPERS | _RUNNERS
 # Pipeline filters whose signal handlers only clean up and exit. A signal therefore kills them, as
 # if they had no handler.
 _FILTERS: Final = frozenset({b"bzip2", b"gzip", b"pigz", b"pv", b"sort", b"xz", b"zstd"})
 
 
 class Shell(NamedTuple):
-    """A shell in a task, the commands that the shell waits for, and whether it traps the signal."""
+    """A shell or launcher, the commands that it waits for, and whether it traps the signal."""
 
     process: Process
     commands: list[Process]
@@ -55,12 +55,12 @@ class Recipients(NamedTuple):
     Attributes:
         programs: The processes to signal, including shells that can run their trap immediately.
         shells: The shells that wait for those programs, with parents before children.
-        wrappers: The wrapper processes, such as `su`, above those programs.
+        wrappers: The launchers above those programs, which keep running meanwhile.
     """
 
     programs: list[Process]
     shells: list[Shell]
-    wrappers: list[Process]
+    wrappers: list[Shell]
 
 
 class Pipes:
@@ -82,7 +82,7 @@ class Pipes:
         source = descriptor(process, 0)
         if not (source.startswith("pipe:") and source in self._outputs):
             return False
-        if (name := program_name(process)) in _SHELLS:
+        if (name := program_name(process)) in SHELLS:
             # A shell can be a filter too, as in `program | while read ...`, unless it traps the
             # signal. For SIGINT, assume no trap, because the shell has a SIGINT handler either way.
             return number == signal.SIGINT or not traps.has_trap(process, number)
@@ -95,7 +95,7 @@ def is_busy_shell(process: Process) -> bool:
     Just after `fork`, a command still has the shell's name, handlers and descriptors. The command
     cannot yet be recognized as a filter or a background command, and dash discards its signals.
     """
-    return is_runnable(process) and program_name(process) in _SHELLS
+    return is_runnable(process) and program_name(process) in SHELLS
 
 
 def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:
@@ -104,16 +104,15 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
     while pending:
         process = pending.pop()
         children = [each for each in table.children(process.pid) if is_alive(each)]
-        name = program_name(process) if children else b""
-        if name in _WRAPPERS:
-            found.wrappers.append(process)
-            pending += children
+        commands = [each for each in children if not pipes.is_filter(each, number)]
+        name = program_name(process)
+        if not any(map(may_signal, children)) and name not in SHELLS:
+            found.programs.append(process)
         elif name in _RUNNERS:
             found.shells.append(Shell(process, children, has_trap=False))
             pending += children
-        elif name in _SHELLS:
+        elif name in SHELLS and children:
             has_trap = traps.has_trap(process, number)
-            commands = [each for each in children if not pipes.is_filter(each, number)]
             foreground = [each for each in commands if not _is_background(each, process)]
             if has_trap and not foreground:
                 # Signal only the shell. With no foreground command, the shell runs its trap at
@@ -122,35 +121,58 @@ def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes)
             else:
                 found.shells.append(Shell(process, foreground or commands, has_trap))
                 pending += foreground or commands
+        elif _is_wrapper(table, process, commands):
+            found.wrappers.append(Shell(process, commands, has_trap=False))
+            pending += commands
+        elif programs := _driven_programs(table, process, commands, number):
+            # A driver must start no further command. But if it reads the output, it must run on.
+            shares = all(
+                descriptor(e, n) == descriptor(process, n) for e in programs for n in (1, 2)
+            )
+            (found.shells if shares else found.wrappers).append(Shell(process, programs, False))
+            pending += programs
         else:
             found.programs.append(process)
     return found
 
 
-def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> list[Process]:
-    """Return the processes that should get a notification signal, such as SIGHUP for a reload.
+def _is_wrapper(table: ProcessTable, process: Process, commands: list[Process]) -> bool:
+    if not commands or shapes.signals_its_children(process):
+        return False
+    return program_name(process) in _WRAPPERS or shapes.runs_its_arguments(table, process, commands)
 
-    Most signals kill a process that has no handler. Processes without a handler are therefore
-    skipped if any process has a handler, even one deeper in the process tree.
+
+def _driven_programs(
+    table: ProcessTable, process: Process, commands: list[Process], number: int
+) -> list[Process]:
+    """Return the children to signal in place of a process that cannot react to the signal."""
+    if handles(process, number):
+        return []
+    if ignores(process, number):
+        return commands
+    return [each for each in commands if shapes.may_hold_a_program(table, each, number)]
+
+
+def listeners_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> list[Process]:
+    """Return the topmost programs and scripts that handle a signal, such as SIGHUP for a reload.
+
+    Launchers are left out, because they could forward the signal to a process that dies of it.
     """
+
+    def listens(process: Process) -> bool:
+        if (name := program_name(process)) in SHELLS:
+            return traps.has_trap(process, number, if_unsure=False)
+        if name in _RUNNERS or name in _FILTERS or not handles(process, number):
+            return False
+        return not _is_wrapper(table, process, table.children(process.pid))
+
     found = recipients_of(table, root, number, pipes)
-    listeners = [each.process for each in found.shells if each.has_trap]
-    listeners += [each for each in found.programs if catches(each, number)]
+    listeners = list(filter(listens, [*(each.process for each in found.shells), *found.programs]))
     generation = [root]
     while not listeners and generation:
         generation = [child for each in generation for child in table.children(each.pid)]
-        programs = (each for each in generation if program_name(each) not in _LAUNCHERS)
-        listeners = [each for each in programs if catches(each, number)]
-    return listeners or found.programs
-
-
-def handles(process: Process, number: int) -> bool:
-    """Return whether a process has a handler for a signal, or is waiting to receive it."""
-    if catches(process, number):
-        return True
-    # A blocked signal alone does not prove that the process waits for it, because shells and C
-    # libraries briefly block all signals during a fork.
-    return awaits(process, number) and program_name(process) not in _SHELLS and is_asleep(process)
+        listeners = list(filter(listens, generation))
+    return listeners
 
 
 def _is_background(command: Process, shell: Process) -> bool:
@@ -161,7 +183,7 @@ def _is_background(command: Process, shell: Process) -> bool:
     command that handles both signals itself, stdin is checked instead.
     """
     name, numbers = program_name(command), (signal.SIGINT, signal.SIGQUIT)
-    if name in _SHELLS:
+    if name in SHELLS:
         # Test only SIGINT, because some shells ignore SIGQUIT even in the foreground.
         return ignores(command, signal.SIGINT)
     if name not in _WRAPPERS and not all(catches(command, each) for each in numbers):

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from agent.os_level.signalling.process_facts import is_alive, is_init
-from agent.os_level.signalling.recipients import Pipes, handles, listeners_of
+from agent.os_level.signalling.recipients import Pipes, listeners_of, recipients_of
 from agent.os_level.stopping import Process, ProcessTable, is_relay, send
 
 _CHILDREN: Final = "/proc/thread-self/children"
@@ -86,8 +86,8 @@ def send_quietly(process: Process, number: int) -> None:
 
 
 def notify(target: Target, number: int) -> None:
-    """Send a signal to a task's program, without stopping the task. Blocks."""
-    for each in _listeners(ProcessTable(), target, number):
+    """Send a signal to a task's program, even if the program will die of it. Blocks."""
+    for each in _listeners(ProcessTable(), target, number, is_forced=True):
         send_quietly(each, number)
 
 
@@ -96,16 +96,21 @@ def notify_if_handled(target: Target, number: int) -> bool:
     # Read only the task's process tree if the kernel supports that, which is much faster on a busy
     # host.
     table = ProcessTable(target.pid if os.access(_CHILDREN, os.F_OK) else None)
-    ready = [each for each in _listeners(table, target, number) if handles(each, number)]
+    ready = list(_listeners(table, target, number, is_forced=False))
     for each in ready:
         send_quietly(each, number)
     return bool(ready)
 
 
-def _listeners(table: ProcessTable, target: Target, number: int) -> Iterator[Process]:
+def _listeners(
+    table: ProcessTable, target: Target, number: int, *, is_forced: bool
+) -> Iterator[Process]:
     found = processes_of(table, target, {})
     pids, pipes = {each.pid for each in found.members}, Pipes(found.members)
     # While a task is being stopped, its other processes can outlive the main one.
     orphans = [each for each in found.members if each.parent not in pids]
     for root in [found.main] if found.main is not None and found.main.pid in pids else orphans:
-        yield from listeners_of(table, root, number, pipes)
+        listeners = listeners_of(table, root, number, pipes)
+        if is_forced and not listeners:
+            listeners = recipients_of(table, root, number, pipes).programs
+        yield from listeners

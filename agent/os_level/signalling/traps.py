@@ -33,7 +33,7 @@ _MAX_SCRIPT_BYTES: Final = 65536
 _BASH_SCRIPT_FD: Final = 255
 
 
-def has_trap(shell: Process, number: int) -> bool:
+def has_trap(shell: Process, number: int, *, if_unsure: bool = True) -> bool:
     """Return whether the user's script has set a trap for the signal `number`."""
     if not catches(shell, number):
         return False
@@ -47,9 +47,14 @@ def has_trap(shell: Process, number: int) -> bool:
     script = command_line + _script_file(shell)
     if b"trap" not in script:
         # The script itself sets no trap. If the shell has an EXIT trap anyway, a sourced file set
-        # it, so assume that the file traps this signal too.
-        return has_exit_trap
+        # it, and that file may trap this signal too.
+        return has_exit_trap and if_unsure
     return _names_signal(script, number)
+
+
+def has_only_our_trap(process: Process) -> bool:
+    """Return whether a process is the shell of an image's command, which would defer SIGTERM."""
+    return TERM_TRAP.encode() in read(process, "cmdline") and not has_trap(process, signal.SIGTERM)
 
 
 def _names_signal(script: bytes, number: int) -> bool:

@@ -50,7 +50,7 @@ _MAPPED: Final = frozenset(
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
     | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
-    | {"master", "detach", "quiet", "rlimits", *DETACH_OPTIONS}
+    | {"master", "detach", "quiet", "kill_mode", "rlimits", *DETACH_OPTIONS}
 )
 _ADVICE: Final = {
     "ports": "run a service with `mesos-py job apply`",
@@ -220,7 +220,7 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}
-    for key in ("pausable", "max_failures", "rerun", "preemption_signal"):
+    for key in ("pausable", "max_failures", "rerun", "preemption_signal", "kill_mode"):
         if options[key] is not None:
             job[key] = options[key]
     try:

@@ -190,6 +190,8 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     exited = status.HasField("exit_status") or status.state == states.TASK_FINISHED
     code = int(outcomes.code_of(status)) if exited or status is _TIMED_OUT else None
     attempts.record_end(s, job, attempt, _ENDINGS.get(status.state, "lost"), code)
+    if reported.signalled not in job.ended[-1]["message"]:
+        job.ended[-1]["message"] += f"; {shortened(reported.signalled, MAX_MESSAGE)}"
     if status is _TIMED_OUT and reported.HasField("exit_status"):
         status = TaskStatus(exit_status=reported.exit_status)
         status.MergeFrom(_TIMED_OUT)

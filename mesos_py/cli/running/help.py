@@ -12,7 +12,7 @@ SECTIONS: Final = {
     "Running in the background": "--detach --after --max-failures --rerun --preemption-signal",
     "Retries and time": (
         "--retry --retry-delay --time-limit --time-limit-notice --timeout --kill-signal "
-        "--kill-grace --failover-timeout"
+        "--kill-mode --kill-grace --failover-timeout"
     ),
     "Container and network": (
         "--image --pull --registry-config --volume --containerizer --network --own-network"

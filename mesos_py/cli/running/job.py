@@ -23,7 +23,7 @@ from mesos_py.model.image_digests import (
     digest_conflict,
     pin,
 )
-from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, ordered_stop
+from mesos_py.model.stopping import DEFAULT_GRACE_S, DEFAULT_KILL_MODE, Notice, ordered_stop
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
@@ -82,6 +82,7 @@ class Stopping:
     signal: str = ""
     grace_s: float | None = None
     notice: Notice | None = None
+    mode: str = DEFAULT_KILL_MODE
 
 
 @dataclass(frozen=True)
@@ -506,7 +507,9 @@ class Job:
             task.max_completion_time.nanoseconds = min(each.nanoseconds for each in limits)
         policy, signal, notice = task.kill_policy, spec.stopping.signal, spec.stopping.notice
         policy.grace_period.nanoseconds = int(spec.grace_s * 1e9)
-        policy.stop.CopyFrom(ordered_stop(signal, after_s=spec.time_limit_s, notice=notice))
+        policy.stop.CopyFrom(
+            ordered_stop(signal, after_s=spec.time_limit_s, notice=notice, mode=spec.stopping.mode)
+        )
         if limit_s < math.inf:
             policy.stop.after.nanoseconds = int(limit_s * 1e9)
 

@@ -24,6 +24,12 @@ _OPTIONS: Final = (
         "[default: the image's STOPSIGNAL, or SIGTERM]",
     ),
     click.option(
+        "--kill-mode",
+        type=click.Choice(["program", "main", "all"]),
+        help="Who gets that signal first: the program below any scripts and launchers, the main "
+        "process, or all processes.  [default: program]",
+    ),
+    click.option(
         "--kill-grace",
         "kill_grace_s",
         type=DURATION,
@@ -57,4 +63,4 @@ def stopping_of(options: Mapping[str, Any]) -> Stopping:
         limit_s = options.get("time_limit_s")
         notice = parse_notice("--time-limit-notice", notice, "--time-limit", limit_s)
     name = "" if signal is None else stop_signal_name("--kill-signal", signal)
-    return Stopping(name, grace_s, notice)
+    return Stopping(name, grace_s, notice, options.get("kill_mode") or Stopping.mode)

@@ -18,6 +18,7 @@ _FIXED_AT_LAUNCH: Final = {
     "timeout": "timeout_s",
     "timeout_notice": "timeout_notice",
     "preemption_signal": "preemption_signal",
+    "kill_mode": "kill_mode",
     "spread": "spread",
     "labels": "labels",
 }

@@ -55,6 +55,7 @@ def template_of(version: Version) -> TaskInfo:
             after_s=spec.timeout_s,
             notice=spec.timeout_notice,
             preemption_signal=spec.preemption_signal,
+            mode=spec.kill_mode,
         ),
     )
     for each in task.templates:

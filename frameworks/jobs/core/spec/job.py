@@ -19,7 +19,14 @@ from frameworks.jobs.core.spec.volume import INDEX
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
-from mesos_py.model.stopping import DEFAULT_GRACE_S, Notice, parse_notice, stop_signal_name
+from mesos_py.model.stopping import (
+    DEFAULT_GRACE_S,
+    DEFAULT_KILL_MODE,
+    Notice,
+    kill_mode,
+    parse_notice,
+    stop_signal_name,
+)
 from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 from mesos_py.scheduler.outcomes import is_fault, is_overdue, never_arrived
@@ -48,7 +55,7 @@ FIELDS: Final = (
     *("uris", "image", "docker", "network", "mounts", "volume", "secret_env", "secret_files"),
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
-    *("files", "files_digest", "templates", "expand_variables", "setup", "sidecars"),
+    *("files", "files_digest", "templates", "expand_variables", "setup", "sidecars", "kill_mode"),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,
@@ -112,6 +119,7 @@ class JobSpec:
     rerun: bool = True
     # If empty, `kill_signal` is used.
     preemption_signal: str = ""
+    kill_mode: str = DEFAULT_KILL_MODE
 
     @property
     def pausable_by_default(self) -> bool:
@@ -175,6 +183,7 @@ def parse_job(document: object) -> JobSpec:
         pausable=fields.boolean("pausable", job["pausable"]) if "pausable" in job else None,
         kill_signal=_stop_signal(job, "kill_signal"),
         preemption_signal=_stop_signal(job, "preemption_signal"),
+        kill_mode=kill_mode("kill_mode", job.get("kill_mode", DEFAULT_KILL_MODE)),
         rerun=fields.boolean("rerun", job.get("rerun", True)),
         timeout_notice=_notice(job, timeout_s),
         wait_for_dependents=fields.boolean(

@@ -60,8 +60,9 @@ class TaskSpec:
     gang: Gang | None
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
-    # Excluded from equality, so that changing the preemption signal does not restart tasks.
+    # Excluded from equality, so that changing how tasks are stopped does not restart tasks.
     has_preemption_signal: bool = field(compare=False)
+    has_kill_mode: bool = field(compare=False)
 
     @cached_property
     def features(self) -> tuple[str, ...]:
@@ -71,6 +72,7 @@ class TaskSpec:
             "sidecars": self.sidecars,
             "templates": self.templates,
             "preemption_signal": self.has_preemption_signal,
+            "kill_mode": self.has_kill_mode,
         }
         return tuple(name for name, value in used.items() if value)
 
@@ -141,6 +143,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         setup=setup,
         sidecars=sidecars,
         has_preemption_signal="preemption_signal" in job,
+        has_kill_mode="kill_mode" in job,
     )
 
 

@@ -13,7 +13,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update,
 from frameworks.jobs.core.state.submission import Submission
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 6
+FORMAT: Final = 7
 # Records are written in the oldest storage format that can represent them, so that release 0.3.0
 # can read them until a job uses a newer feature. Each new dataclass field declares its format in
 # its `metadata`.
@@ -24,6 +24,7 @@ _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("rlimits", "files", "templates", "expand_variables", "setup", "sidecars"), 5),
     **dict.fromkeys(("backoff", "volume.size", "health.follow_redirects"), 5),
     **dict.fromkeys(("rerun", "preemption_signal"), 5),
+    "kill_mode": 7,
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"

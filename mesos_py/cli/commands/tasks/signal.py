@@ -40,7 +40,8 @@ def command(
       mesos-py signal USR1 --framework train  # every task of a `run`
 
     TASK is a name, id or id prefix. The signal goes through shell scripts to the program that they
-    run, but not to that program's children. Exits with 5 if only some of the tasks could get it.
+    run, but not to that program's children. A program gets HUP, USR1 and USR2 only if it handles
+    them. Exits with 5 if only some of the tasks could get the signal.
     """
     from mesos_py.cli import find
     from mesos_py.model.stopping import signal_name

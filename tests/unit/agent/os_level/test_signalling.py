@@ -2,16 +2,18 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling import ordered_stops
-from agent.os_level.signalling.ordered_stops import OrderedStops
-from agent.os_level.signalling.targets import Target, notify
+from agent.os_level.signalling.ordered_stops import Order, OrderedStops
+from agent.os_level.signalling.targets import Target, notify, notify_if_handled
 from tests.kit.waiting import until, until_asleep
 
 pytestmark = pytest.mark.long
@@ -48,7 +50,8 @@ PYTHON_WRAPPER = f"{sys.executable} -S -c 'import subprocess; subprocess.run([\"
 
 class Task:
     def __init__(self, directory):
-        self.directory, self.stops = directory, OrderedStops()
+        self.directory, self.reports = directory, []
+        self.stops = OrderedStops(lambda _, text: self.reports.append(text))
         (directory / "program").write_text(f"#!{sys.executable} -S\n{PROGRAM}")
         (directory / "program").chmod(0o755)
         (directory / "log").touch()
@@ -71,8 +74,8 @@ class Task:
     def log(self, name="log"):
         return (self.directory / name).read_text().splitlines()
 
-    def stop(self, number=signal.SIGTERM):
-        self.stops.begin(self.target, number)
+    def stop(self, number=signal.SIGTERM, **options):
+        self.stops.begin(self.target, Order(number, **options))
         until(lambda: self.stops.advance() or not self.stops)
         return self.log()
 
@@ -189,7 +192,7 @@ def test_stop_waits_for_a_shell_that_is_still_starting_a_command(task, monkeypat
     (task.directory / "go").touch()
     task.spawn("sh", "-c", f"exec 3>> log; trap 'echo saved >&3; exit' TERM; ({starting}); exit")
 
-    task.stops.begin(task.target, signal.SIGTERM)
+    task.stops.begin(task.target, Order(signal.SIGTERM))
     task.stops.advance()
     (task.directory / "go").write_text("go")
     until_asleep(task.process.pid)
@@ -234,3 +237,129 @@ def test_notice_reaches_the_program_and_ends_no_process_around_it(task, script):
 
     assert task.log() == ["ready", "SIGUSR1", "SIGUSR1"]
     assert task.process.poll() is None
+
+
+# --- Launchers -----------------------------------------------------------------------------------
+
+CACHE = Path(__file__).parents[4] / ".cache"
+REAL_LAUNCHERS = {
+    "uv": f"{CACHE}/uv/bin/uv run --no-project --no-cache --offline --python {sys.executable}",
+    "conda": f"{CACHE}/conda/bin/conda run -p {CACHE}/conda",
+    "micromamba": f"micromamba run -p {CACHE}/uv",
+    "sudo": "sudo -n",
+    "tini": "tini -s --",
+    "tini-group": "tini -s -g --",
+}
+# Launchers that neither a name nor their arguments give away.
+START = "import signal, subprocess; child = subprocess.Popen(['bash', 'script']"
+FORWARDS = f"{START}); signal.signal(15, lambda n, _: child.send_signal(n)); child.wait()"
+SWALLOWS = f"{START}); signal.signal(15, lambda *_: None); child.wait()"
+OPAQUE_LAUNCHERS = {
+    "forwards": FORWARDS,
+    "swallows": SWALLOWS,
+    "dies": f"{START}); child.wait()",
+    "ignores": f"{START}); signal.signal(15, signal.SIG_IGN); child.wait()",
+    "captures": f"{START}, stdout=subprocess.PIPE); child.communicate()",
+}
+SCRIPTS = [
+    "trap 'echo trap >> log' EXIT; ./program | tee copy",
+    "trap 'echo trap >> log' TERM; ./program; exit",
+    "exec ./program",
+]
+
+
+@pytest.fixture(params=REAL_LAUNCHERS)
+def launcher(request, lacking):
+    argv = REAL_LAUNCHERS[request.param].split()
+    if str(CACHE) in " ".join(argv) and not shutil.which("micromamba"):
+        pytest.skip("needs micromamba")
+    if not shutil.which(argv[0]) or (argv[0] == "sudo" and os.geteuid()):
+        lacking(f"{request.param}, and root for sudo")
+    return argv
+
+
+def assert_saved_first(log, script):
+    assert log[:3] == stopped()[:3]
+    assert sorted(log[3:]) == ["trap"] * ("trap" in script) + ["worker SIGTERM"]
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_program_behind_a_real_launcher_gets_its_notice_and_saves(launcher, task, script):
+    (task.directory / "script").write_text(script)
+    task.start(*launcher, "bash", "script")
+
+    assert not notify_if_handled(task.target, signal.SIGUSR2)
+    assert notify_if_handled(task.target, signal.SIGUSR1)
+    until(lambda: "SIGUSR1" in task.log())
+    log = task.stop()
+
+    assert_saved_first(log[:1] + log[2:], script)
+    assert task.reports[0] == "SIGTERM went to program"
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.parametrize("kind", OPAQUE_LAUNCHERS)
+def test_program_behind_an_unknown_launcher_saves(task, kind, script, monkeypatch):
+    if kind == "forwards":
+        monkeypatch.setattr(ordered_stops, "_FORWARD_S", 1000)
+        monkeypatch.setattr(ordered_stops, "_SUSPEND_S", 1000)
+    (task.directory / "script").write_text(script)
+    task.start(sys.executable, "-S", "-c", OPAQUE_LAUNCHERS[kind])
+
+    # Only a launcher that swallows the signal may use up half of the grace period.
+    assert_saved_first(task.stop(grace_s=0.1 if kind == "swallows" else 1e6), script)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "trap : TERM; ./program & until wait; do :; done",
+        "./program & (trap '' TERM; exec tail --pid $! -f /dev/null) | cat",
+    ],
+)
+def test_program_that_a_script_passes_over_gets_the_signal_halfway(task, script):
+    task.start("sh", "-c", script)
+
+    task.stops.begin(task.target, Order(signal.SIGTERM, grace_s=0.1))
+
+    until(lambda: task.stops.advance() or "saved" in task.log())
+    assert task.log()[:3] == stopped()[:3]
+
+
+def test_worker_and_tee_live_on_after_half_of_the_grace_period(task):
+    task.start("bash", "-c", "./program | tee copy")
+
+    assert task.stop(grace_s=0) == task.log("copy") == stopped()
+
+
+def test_launcher_that_outlives_its_command_is_signalled(task):
+    (task.directory / "stay").write_text(
+        "import os, sys, time\nos.system(sys.argv[1])\ntime.sleep(1e4)"
+    )
+    task.start(sys.executable, "-S", "stay", "./program")
+
+    assert task.stop() == stopped()
+
+
+def test_mode_main_signals_a_launcher_instead_of_its_command(task):
+    forwards_int = FORWARDS.replace("['bash', 'script']", "'./program'").replace("(n))", "(2))")
+    task.start(sys.executable, "-S", "-c", forwards_int, "./program")
+
+    assert task.stop(mode="main") == ["ready", "SIGINT", "saved", "worker SIGTERM"]
+
+
+def test_mode_all_signals_every_process_at_once(task):
+    task.start("sh", "-c", "./program | cat; exit")
+
+    task.stop(mode="all")
+
+    [report] = task.reports
+    assert set(report.removeprefix("SIGTERM went to ").split(", ")) >= {"sh", "program"}
+
+
+@pytest.mark.parametrize("script", ["sleep 1000; exit", ". ./library; sleep 1000; exit"])
+def test_notice_is_not_sent_if_no_process_handles_it(task, script):
+    (task.directory / "library").write_text("trap : EXIT")
+    task.start("bash", "-c", f"echo ready > log; {script}")
+
+    assert not notify_if_handled(task.target, signal.SIGUSR1)
