@@ -85,10 +85,11 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
     try:
         for part in above:
             parent = _swap(parent, _ensure_directory(parent, part, parent_mode(parent)))
-        fd = _ensure_directory(parent, name, MODE)
+        is_nested = above[-1:] in ([TASKS], [CONTAINERS])
+        fd = _ensure_directory(parent, name, MODE if is_nested else own_mode(parent))
         try:
             _chown(fd, uid, gid)
-            if above[-1:] not in ([TASKS], [CONTAINERS]):
+            if not is_nested:
                 _replace_symlink(parent, LATEST, name)
         except BaseException:
             os.close(fd)
@@ -106,6 +107,20 @@ def parent_mode(above: int) -> int:
     """
     mode = os.fstat(above).st_mode
     return 0o711 if mode & (stat.S_IXGRP | stat.S_IXOTH) and not mode & LISTABLE else 0o755
+
+
+def own_mode(above: int) -> int:
+    """Return the mode for a new sandbox or volume in the directory descriptor `above`.
+
+    `--isolate-users` makes that directory unlistable. The owner's group then gets no access,
+    because accounts from a directory service often share one primary group.
+    """
+    return MODE if parent_mode(above) & LISTABLE else stat.S_IRWXU
+
+
+def without_group(mode: int) -> int:
+    """Remove the group's permissions from a mode, unless write access shows that it is shared."""
+    return stat.S_IMODE(mode if mode & stat.S_IWGRP else mode & ~stat.S_IRWXG)
 
 
 def open_output(sandbox: int, name: str, uid: int, gid: int) -> int:

@@ -26,7 +26,7 @@ def create_named_volume(
             field = f"{volume.where}.source.docker_volume.name"
             make_source(parent, volume.name, *owner, field=field)
             if private:
-                mode = stat.S_IMODE(os.stat(volume.name, dir_fd=parent).st_mode)
+                mode = sandbox.without_group(os.stat(volume.name, dir_fd=parent).st_mode)
                 os.chmod(volume.name, mode & ~stat.S_IRWXO, dir_fd=parent)
     return f"{work_dir}/{DIRECTORY}/{volume.name}"
 

@@ -29,6 +29,7 @@ from agent.os_level.sandbox import (
     new_directory,
     open_directory,
     open_root,
+    own_mode,
     parent_mode,
 )
 from agent.os_level.tree_removal import Trash, make_removable, mounted_beneath
@@ -43,8 +44,6 @@ ROLES: Final = "roles"
 DESTROYED: Final = ".destroyed"
 TRASH: Final = ".trash"
 
-# Mode of a volume directory, which is chowned to its user like a sandbox.
-MODE: Final = 0o750
 _MAX_NAMED: Final = 5
 # rmdir errors which mean that the path is occupied.
 _OCCUPIED: Final = frozenset({errno.EEXIST, errno.ENOTEMPTY, errno.ENOTDIR, errno.EBUSY})
@@ -141,7 +140,7 @@ class VolumeStore:
                 text = f"{self.path_of(key)} already exists and cannot be used ({error.strerror})"
                 hint = "it belongs to no known volume: save any data in it and remove it"
                 raise Conflict(f"{text}; {hint}", field="volumes") from None
-            os.close(new_directory(parent, name, MODE))
+            os.close(new_directory(parent, name, own_mode(parent)))
 
     def _undo_create(self, done: list[VolumeKey]) -> None:
         for key in done:

@@ -34,7 +34,7 @@ def test_existing_and_new_sandbox_parent_directories_get_mode_711(tmp_path, exis
         assert modes(tmp_path) == ({0o755}, {0o750})
     hide_ids(str(tmp_path))
     populate(tmp_path, "new")
-    assert modes(tmp_path) == ({0o711}, {0o750})
+    assert modes(tmp_path) == ({0o711}, {0o700})
     assert stat.S_IMODE((tmp_path / "sandboxes").stat().st_mode) == 0o700
 
 
@@ -42,3 +42,11 @@ def test_private_work_directory_keeps_its_mode(tmp_path):
     tmp_path.chmod(0o700)
     hide_ids(str(tmp_path))
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o700
+
+
+def test_sandboxes_of_an_older_isolating_agent_are_closed_to_their_group(tmp_path):
+    populate(tmp_path, "old")
+    for path in [tmp_path, *tmp_path.glob("*/**")]:
+        path.chmod(0o750 if path.name in ("leaf", "latest") else 0o711)
+    hide_ids(str(tmp_path))
+    assert modes(tmp_path) == ({0o711}, {0o700})
