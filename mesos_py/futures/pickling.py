@@ -12,7 +12,7 @@ import traceback
 import weakref
 from collections import ChainMap
 from collections.abc import Callable, Iterator
-from types import CodeType
+from types import CodeType, FunctionType
 from typing import IO, Any, ClassVar
 
 import cloudpickle
@@ -22,6 +22,12 @@ from mesos_py.futures.wire import CHUNK_BYTES
 # A random key identifies each of the script's `lru_cache` functions across processes.
 _cache_keys: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
 _cached_functions: dict[bytes, Any] = {}
+# The classes and top-level functions that the client has pickled by value, with their keys. The
+# client keeps them alive, because a result may refer to them after a notebook has redefined them.
+_sent: dict[Any, bytes] = {}
+# A worker's copies of those definitions.
+_received: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
+_definitions: weakref.WeakValueDictionary[bytes, Any] = weakref.WeakValueDictionary()
 
 
 class ChunkWriter:
@@ -103,7 +109,7 @@ def _reduce_cached_property(cached: functools.cached_property[Any]) -> tuple[Any
     return functools.cached_property, (cached.func,), {"attrname": cached.attrname}
 
 
-class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A cloudpickle pickler that keeps source file names and supports the `functools` caches."""
 
     dispatch_table: ClassVar[Any] = ChainMap(
@@ -116,11 +122,55 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     )
 
 
+class _CallPickler(_Pickler):
+    """Pickles the script's definitions with keys, by which results can refer to them."""
+
+    def reducer_override(self, obj: Any) -> Any:
+        reduced = super().reducer_override(obj)
+        # cloudpickle reduces a class or function that it sends by value to six items.
+        if reduced is NotImplemented or len(reduced) < 6:
+            return reduced
+        if not isinstance(obj, type) and main_globals().get(obj.__qualname__) is not obj:
+            return reduced
+        key = _sent.setdefault(obj, os.urandom(16))
+        _definitions[key] = obj
+        return _load_definition, (key, *reduced[:2]), *reduced[2:]
+
+
+class ResultPickler(_Pickler):
+    """Pickles the client's definitions by reference.
+
+    Unpickling a class by value would replace the methods of the client's class with copies, which
+    see the worker's global variables.
+    """
+
+    def reducer_override(self, obj: Any) -> Any:
+        if issubclass(type(obj), type | FunctionType) and obj in _received:
+            return _find_definition, (_received[obj],)
+        return super().reducer_override(obj)
+
+
+def _load_definition(key: bytes, build: Callable[..., Any], args: tuple[Any, ...]) -> Any:
+    definition = build(*args)
+    _received[definition] = key
+    _definitions.setdefault(key, definition)
+    return definition
+
+
+def _find_definition(key: bytes) -> Any:
+    return _definitions[key]
+
+
+def _dumps(value: object) -> bytes:
+    ResultPickler(file := io.BytesIO()).dump(value)
+    return file.getvalue()
+
+
 def dump(value: object) -> list[bytes]:
     """Pickle a value for a worker."""
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
-    pickler = Pickler(writer)
+    pickler = _CallPickler(writer)
     # Make all unpickled functions share the worker's `__main__` globals, so that calls see the
     # variables that the initializer set.
     pickler.globals_ref[id(main_globals())] = _MainGlobals()
@@ -139,7 +189,7 @@ def pack_exception(error: BaseException) -> tuple[bytes, str]:
     """Return a pickled exception and its traceback text. The pickle is empty if pickling fails."""
     text = "".join(traceback.format_exception(error)).rstrip()
     with contextlib.suppress(Exception):
-        data = cloudpickle.dumps(error)
+        data = _dumps(error)
         copy = pickle.loads(data)
         # Check that the copy matches. Unpickling passes `args` to the exception's constructor,
         # which may expect different arguments.
@@ -147,7 +197,7 @@ def pack_exception(error: BaseException) -> tuple[bytes, str]:
         if type(copy) is type(error) and not (is_standard and str(copy) != str(error)):
             return data, text
     with contextlib.suppress(Exception):
-        return cloudpickle.dumps(_ExceptionParts(error)), text
+        return _dumps(_ExceptionParts(error)), text
     return b"", text
 
 
@@ -173,7 +223,7 @@ def _rebuild(
 
 def _picklable(value: object) -> object:
     try:
-        pickle.loads(cloudpickle.dumps(value))
+        pickle.loads(_dumps(value))
     except Exception:
         return repr(value)
     return value

@@ -106,7 +106,7 @@ class _Runner:
             lambda data: send(Frame(kind, call_id, 0, True, data).encode())
         )
         try:
-            pickling.Pickler(writer).dump(value)
+            pickling.ResultPickler(writer).dump(value)
         except Exception as error:
             error.add_note("The call returned a result that cannot be pickled.")
             raise

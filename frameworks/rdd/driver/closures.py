@@ -23,7 +23,7 @@ from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.driver.pickle_diagnostics import Culprit, find
 from frameworks.rdd.errors import NotPicklable
 from frameworks.rdd.executor.blocks import frames
-from frameworks.rdd.executor.pickling import Buffers
+from frameworks.rdd.executor.pickling import Buffers, load_result
 from frameworks.rdd.protocol.messages import StageWork
 from frameworks.runtime import sources
 from mesos_py.errors import shortened
@@ -273,7 +273,7 @@ def load_exception(pickled: bytes) -> BaseException | None:
     if not pickled:
         return None
     try:
-        found = pickle.loads(pickled)
+        found = load_result(pickled)
     except Exception:
         log.debug("cannot unpickle task exception", exc_info=True)
         return None

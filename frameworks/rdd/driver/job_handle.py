@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pickle
 import queue
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from frameworks.rdd.core.effects import Failure
 from frameworks.rdd.core.runner import Job, Result
 from frameworks.rdd.driver.closures import load_exception
 from frameworks.rdd.errors import JobCancelled, JobFailed
+from frameworks.rdd.executor.pickling import load_result
 from mesos_py.errors import MesosPyError
 
 
@@ -103,7 +103,7 @@ class JobHandle(Iterator[Result]):
 
 def _load_result(partition: PartitionResult, splits: tuple[int, ...]) -> Any:
     try:
-        return pickle.loads(partition.result)
+        return load_result(partition.result)
     except Exception as error:
         raise JobFailed(
             f"the result of partition {splits[partition.index]} cannot be unpickled in the "
@@ -113,7 +113,7 @@ def _load_result(partition: PartitionResult, splits: tuple[int, ...]) -> Any:
 
 def _load_updates(sums: AccumulatorUpdates) -> dict[int, Any]:
     try:
-        added: dict[int, Any] = pickle.loads(sums.accumulators)
+        added: dict[int, Any] = load_result(sums.accumulators)
     except Exception as error:
         raise JobFailed(
             "a task's accumulator updates cannot be unpickled in the driver: "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import pickle
 from collections.abc import Callable
 from typing import Any, Final
@@ -25,3 +26,23 @@ def dumps(value: Any, buffers: Buffers | None = None) -> bytes:
         if (restart := getattr(buffers, "restart", None)) is not None:
             restart()
         return bytes(cloudpickle.dumps(value, PROTOCOL, buffer_callback=buffers))
+
+
+class _ResultUnpickler(pickle.Unpickler):
+    def __init__(self, data: bytes) -> None:
+        from cloudpickle import cloudpickle
+
+        super().__init__(io.BytesIO(data))
+        with cloudpickle._DYNAMIC_CLASS_TRACKER_LOCK:
+            self._own = set(cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS)
+
+    def find_class(self, module: str, name: str) -> Any:
+        found = super().find_class(module, name)
+        if (module, name) != ("cloudpickle.cloudpickle", "_class_setstate"):
+            return found
+        return lambda kind, state: kind if kind in self._own else found(kind, state)
+
+
+def load_result(data: bytes) -> Any:
+    """Unpickle a value in the driver, without replacing the methods of the script's classes."""
+    return _ResultUnpickler(data).load() if b"_class_setstate" in data else pickle.loads(data)

@@ -174,6 +174,48 @@ def test_cached_functions_of_the_script_keep_their_cache_in_a_worker(mesos, tmp_
     assert output == b"12586269025 51\n55 55\n"
 
 
+CLASSES = """
+import dataclasses, enum, gc, sqlite3
+from mesos_py.futures import ClusterExecutor
+CUTOFF, database = 5, None
+def cutoff():
+    return CUTOFF, database
+@dataclasses.dataclass
+class Row:
+    def look(self):
+        return cutoff()
+class Colour(enum.Enum):
+    RED = 1
+    def look(self):
+        return cutoff()
+class Failure(Exception):
+    def look(self):
+        return cutoff()
+def connect():
+    global database
+    database = sqlite3.connect(":memory:")
+def work():
+    Row.changed = True
+    return Row(), type("Sub", (Row,), {})(), Colour.RED, cutoff
+def fail():
+    raise Failure
+with ClusterExecutor(1, initializer=connect) as pool:
+    *objects, function = pool.submit(work).result()
+    objects += [pool.submit(fail).exception(), Row()]
+    CUTOFF = 9
+    print({each.look() for each in objects}, function is cutoff, hasattr(Row, "changed"))
+    future = pool.submit(type("Forgotten", (), {}))
+    gc.collect()
+    print(type(future.result()).__name__)
+"""
+
+
+def test_results_and_exceptions_leave_the_classes_of_the_script_unchanged(mesos, tmp_path):
+    argv, env = [sys.executable, "-c", CLASSES], environment(mesos.address)
+    output = subprocess.check_output(argv, cwd=tmp_path, env=env, timeout=LIMIT_S)
+    assert output == b"{(9, None)} True False\nForgotten\n"
+
+
 def test_map_shows_progress_forwards_prints_and_can_read_its_input_lazily(mesos, capsys):
     with executor(mesos) as pool:
         endless = pool.map(abs, itertools.count(), buffersize=2)
