@@ -41,6 +41,8 @@ class Rules:
         )
         self.surge = update.get("surge", 0 if exclusive else 1)
         self.unavailable = update.get("unavailable", 1 if exclusive else 0)
+        if any(re.fullmatch(r"volume:\w+:[^:]+", each) for each in job.get("mounts", ())):
+            self.surge, self.unavailable = 0, max(1, self.unavailable)
         self.canary = update.get("canary", 0)
         self.drain_s = float(job.get("drain", "5s").removesuffix("s")) if ports else 0
         never = "volume" in job or job.get("replace_after") == "never"
@@ -180,9 +182,9 @@ class Invariants(Unchecked):
         """Check that revocations, drains and lost agents do not count as failures."""
         if job["failures"] > self._jobs.get(job["name"], job)["failures"]:
             own = [p for p in self._world.launches() if p.task_id.startswith(job["task_prefix"])]
-            # An index that must not run twice fails if its agent is lost.
+            # An index that must not run again fails if it is interrupted.
             rules = [each for key, each in self._rules.items() if key[0] == job["task_prefix"]]
-            if job["type"] != "batch" or not any(each.at_most_once for each in rules):
+            if all(each.job.get("rerun", True) for each in rules):
                 faults = sum(each.at_fault for each in own)
                 self._check(job["failures"] <= faults, "failures", job["ended"][0]["message"])
 
