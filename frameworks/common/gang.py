@@ -15,7 +15,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY, milli_text, total
 from mesos_py.scheduler.needs import Need
-from mesos_py.scheduler.placement import tightest_groups
+from mesos_py.scheduler.placement import best_fit, divide_gang, gang_order, tightest_groups
 
 
 class Placement(Enum):
@@ -107,10 +107,12 @@ class GangRequest:
                 return None
         if sum(fits.values()) < self.slots:
             return None
-        assign = packed if self.placement is Placement.PACK else spread
-        placed = assign({a: n for a, n in fits.items() if a not in last_resort}, self.slots)
-        rest = {a: n for a, n in fits.items() if a in last_resort}
-        return placed | assign(rest, self.slots - sum(placed.values()))
+        tier = {agent: (agent in last_resort,) for agent in fits}.__getitem__
+        order = gang_order(
+            fits, self.slots, tier=tier, slots=fits.__getitem__, fit=lambda a: best_fit(free[a])
+        )
+        spread_by = None if self.placement is Placement.PACK else tier
+        return dict(divide_gang({a: fits[a] for a in order}, self.slots, spread_by=spread_by))
 
 
 @dataclass(frozen=True)
@@ -229,32 +231,6 @@ class Gang:
             before = by_agent.get(offer.agent_id, EMPTY)
             by_agent[offer.agent_id] = before + Resources(offer.resources.scalars)
         return by_agent
-
-
-def packed(fits: Mapping[str, int], slots: int) -> dict[str, int]:
-    """Fill the largest agents first and put the remainder on the smallest agent that fits it."""
-    taken: dict[str, int] = {}
-    left = sorted(fits, key=lambda agent: -fits[agent])
-    while slots and left:
-        enough = [agent for agent in left if fits[agent] >= slots]
-        agent = enough[-1] if enough else left[0]
-        left.remove(agent)
-        taken[agent] = min(fits[agent], slots)
-        slots -= taken[agent]
-    return taken
-
-
-def spread(fits: Mapping[str, int], slots: int) -> dict[str, int]:
-    """Assign slots round-robin to all agents that have capacity."""
-    taken = dict.fromkeys(fits, 0)
-    while slots:
-        usable = [agent for agent in fits if taken[agent] < fits[agent]]
-        if not usable:
-            break
-        for agent in usable[:slots]:
-            taken[agent] += 1
-        slots -= min(slots, len(usable))
-    return {agent: number for agent, number in taken.items() if number}
 
 
 def never_fits(ask: GangRequest, agents: Iterable[Resources]) -> str:

@@ -6,7 +6,9 @@ same agent, so that the other agent stays free for a task with 4 GPUs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import heapq
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from mesos_py.resources import Resources
@@ -24,7 +26,7 @@ def gang_order(
     agents: Iterable[T],
     members: int,
     *,
-    tier: Callable[[T], tuple[int, ...]],
+    tier: Callable[[T], tuple[float, ...]],
     slots: Callable[[T], int],
     fit: Callable[[T], tuple[int, int]],
 ) -> list[T]:
@@ -50,6 +52,38 @@ def gang_order(
             break
         members -= slots(agent)
     return order
+
+
+def divide_gang(
+    room: Mapping[T, int],
+    members: int,
+    *,
+    spread_by: Callable[[T], tuple[int, ...]] | None = None,
+    placed: Iterable[T] = (),
+) -> Counter[T]:
+    """Return how many members of a gang each agent gets. The total is less if not all fit.
+
+    Args:
+        room: The number of members that fit on each agent, in the order of `gang_order`.
+        members: The size of the gang.
+        spread_by: If set, spread the members evenly within each tier that this function returns.
+            Otherwise, fill each agent before the next.
+        placed: The agent of each member that has one already.
+    """
+    counts = Counter(placed)
+
+    def rank(agent: T) -> tuple[int, ...]:
+        return (*spread_by(agent), counts[agent]) if spread_by else ()
+
+    heap = sorted((rank(agent), position, agent) for position, agent in enumerate(room))
+    missing = members - counts.total()
+    while heap and missing:
+        _, position, agent = heapq.heappop(heap)
+        if counts[agent] < room[agent]:
+            counts[agent] += 1
+            missing -= 1
+            heapq.heappush(heap, (rank(agent), position, agent))
+    return counts
 
 
 def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -> list[list[T]]:

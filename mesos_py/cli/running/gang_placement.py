@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 from collections import Counter
 from collections.abc import Mapping
 
@@ -13,7 +12,7 @@ from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement, offer_of
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import usable
-from mesos_py.scheduler.placement import best_fit, gang_order
+from mesos_py.scheduler.placement import best_fit, divide_gang, gang_order
 
 
 class GangPlacement(SharedPlacement):
@@ -57,10 +56,13 @@ class GangPlacement(SharedPlacement):
                 self.too_large = self._never_fits(view, transaction.role)
             return None
         counts = Counter([next(iter(limits))])
+        spread_by = tiers.__getitem__ if gang.spec.spread else None
         # Use all free resources before preempting other tasks.
         for slots in (free, limits):
             room = {each: min(limit, slots[each]) for each, limit in limits.items()}
-            self._add_members(counts, room, tiers)
+            counts = divide_gang(
+                room, gang.spec.instances, spread_by=spread_by, placed=counts.elements()
+            )
         self.preempting = any(count > free[agent_id] for agent_id, count in counts.items())
         shares = [(offer_of(view.agents[each], available[each]), n) for each, n in counts.items()]
         tasks = gang.launch_all(shares)
@@ -68,27 +70,6 @@ class GangPlacement(SharedPlacement):
         for task in tasks:
             transaction.launch(task)
         return transaction
-
-    def _add_members(
-        self, counts: Counter[str], room: Mapping[str, int], tiers: Mapping[str, tuple[int, ...]]
-    ) -> None:
-        """Assign the unplaced members to agents in `counts`.
-
-        Each agent is filled before the next, unless --spread distributes the members evenly.
-        """
-        spec = self._gang.spec
-
-        def rank(agent_id: str) -> tuple[int, ...]:
-            return (*tiers[agent_id], counts[agent_id]) if spec.spread else ()
-
-        heap = sorted((rank(each), position, each) for position, each in enumerate(room))
-        missing = spec.instances - counts.total()
-        while heap and missing:
-            _, position, agent_id = heapq.heappop(heap)
-            if counts[agent_id] < room[agent_id]:
-                counts[agent_id] += 1
-                missing -= 1
-                heapq.heappush(heap, (rank(agent_id), position, agent_id))
 
     def _tier(self, view: CellView, agent: CellAgent) -> tuple[int, ...]:
         return self._gang.failures_on[agent.id], *super()._tier(view, agent)

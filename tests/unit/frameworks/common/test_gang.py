@@ -11,8 +11,6 @@ from frameworks.common.gang import (
     Placement,
     exceeds_limit,
     never_fits,
-    packed,
-    spread,
 )
 from mesos_py import InvalidValue, Resources
 
@@ -102,6 +100,15 @@ def test_gang_that_lost_all_its_offers_restarts_its_hold_timeout_at_the_next_off
 
 
 # --- placement --------------------------------------------------------------------------------
+
+
+def packed(room, slots, placement=Placement.PACK):
+    request = GangRequest(slots, Resources.of(cpus=1), placement=placement)
+    return request.place({agent: Resources.of(cpus=cpus) for agent, cpus in room.items()})
+
+
+def spread(room, slots):
+    return packed(room, slots, Placement.SPREAD)
 
 
 def test_pack_placement_uses_the_fewest_agents_and_ends_with_the_smallest_fit():
