@@ -3,6 +3,8 @@
 The agent knows nothing of this phase, because the master holds back its DRAIN event. Frameworks
 with service instances on the agent get inverse offers. The phase ends when those instances have
 ended, or at the deadline. The master does not wait for a framework that declines.
+
+The phase also waits for each batch task whose time limit ends before the deadline.
 """
 
 from __future__ import annotations
@@ -23,11 +25,13 @@ REVIEW_S: Final = 1.0
 
 
 def remaining_s(c: Cluster, agent: Agent, now: Now) -> float:
-    """Return how much longer the drain may wait for services, or 0 if it need not wait."""
+    """Return how much longer the drain may wait for tasks, or 0 if it need not wait."""
     assert agent.drain is not None
-    if all(_has_declined(c, task) for task in service_instances(c, agent)):
-        return 0.0
-    return max(0.0, agent.drain.deadline.nanoseconds / 1e9 - now.wall_s)
+    left_s = max(0.0, agent.drain.deadline.nanoseconds / 1e9 - now.wall_s)
+    is_moving = not all(_has_declined(c, task) for task in service_instances(c, agent))
+    tasks = c.ledger.tenants(agent.agent_id)
+    is_finishing = any(each.until_s <= now.monotonic_s + left_s for each in tasks)
+    return left_s if is_moving or is_finishing else 0.0
 
 
 def _has_declined(c: Cluster, task: Task) -> bool:

@@ -27,7 +27,7 @@ _MASTER_TIMEOUT_S: Final = 60.0
 @click.command(short_help=SUMMARIES["drain"])
 @click.argument("agent", shell_complete=completers.agents)
 @evacuation.deadline_option
-@click.option("--force", is_flag=True, help="Kill all tasks now, without waiting for services.")
+@click.option("--force", is_flag=True, help="Kill all tasks now, without waiting for any.")
 @click.option(
     "--grace",
     "grace_s",
@@ -55,9 +55,9 @@ def command(
       mesos-py drain a1 --deadline 30m
 
     The agent gets no new tasks. Services move within their update policy, and instances that are
-    left at the deadline are stopped. A disconnected agent is drained when it reconnects. Use
-    `mesos-py reactivate` to return a drained agent to service, or to cancel a drain that is still
-    waiting for services.
+    left at the deadline are stopped. A batch task may finish if its time limit ends before the
+    deadline. A disconnected agent is drained when it reconnects. Use `mesos-py reactivate` to
+    return a drained agent to service, or to cancel a drain that is still waiting.
     """
     from mesos_py.cli import find
 
@@ -123,6 +123,8 @@ def _drain_blocker(agent: Response.GetAgents.Agent, services: evacuation.Service
         return f"the agent is {agent.state}; it will be drained when it reconnects"
     if agent.evacuating and agent.service_instances:
         return services.progress([agent])
+    if agent.evacuating and agent.running_tasks:
+        return "tasks whose time limits end before the deadline; --force stops them now"
     if agent.running_tasks:
         return f"{agent.running_tasks} task{'s' if agent.running_tasks != 1 else ''} left"
     return "executors are still running or terminal status updates are unacknowledged"

@@ -25,7 +25,8 @@ deadline_option: Final = click.option(
     "--deadline",
     "deadline_s",
     type=DURATION,
-    help="How long services may take to move their instances.  [default: 15m]",
+    help="How long services may take to move, and tasks with a time limit to finish.  "
+    "[default: 15m]",
 )
 
 
