@@ -140,6 +140,11 @@ def image_container(
     return container
 
 
+def is_cache(mount: str) -> bool:
+    """Return whether a mount marks its named volume as disposable, as in `volume:hf:/hf:cache`."""
+    return mount.endswith((":cache", ":ro,cache", ":rw,cache"))
+
+
 def volume(text: str) -> Volume:
     """Parse a mount of the form `SOURCE:TARGET[:ro|:rw]`.
 
@@ -152,9 +157,13 @@ def volume(text: str) -> Volume:
     if is_named:
         source, _, rest = rest.partition(":")
     target, _, mode = rest.partition(":")
+    if is_named and is_cache(text):
+        mode = mode.removesuffix("cache").removesuffix(",")
     if not source or not target or mode not in ("", "ro", "rw"):
         raise InvalidValue(
-            "volumes", text, "must be SOURCE:TARGET, optionally followed by :ro or :rw"
+            "volumes",
+            text,
+            "must be SOURCE:TARGET, optionally followed by :ro or :rw" + ", or :cache" * is_named,
         )
     found = Volume(container_path=target, mode=Volume.RO if mode == "ro" else Volume.RW)
     if is_named:

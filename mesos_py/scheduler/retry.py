@@ -51,12 +51,14 @@ class RetryPolicy:
         max_delay_s: The maximum delay.
         restartable: Also repeat, without counting a failure, a task whose agent was lost or
             drained. On a partitioned agent, the earlier attempt may still be running.
+        rerun: If false, never repeat a task that was preempted, or whose agent was lost or drained.
     """
 
     retries: int = 0
     first_delay_s: float = 0.5
     max_delay_s: float = 60.0
     restartable: bool = False
+    rerun: bool = True
 
     def __post_init__(self) -> None:
         if type(self.retries) is not int or self.retries < 0:
@@ -79,9 +81,11 @@ class RetryPolicy:
         """
         if status.state == TASK_FINISHED or not has_ended(status):
             return None
-        interrupted = self.restartable and not is_fault(status) and not is_overdue(status)
-        if interrupted or is_preempted(status) or never_arrived(status, ran=ran):
+        if never_arrived(status, ran=ran):
             return Retry(failures, 0.0)
+        is_interrupted = not (is_fault(status) or is_overdue(status))
+        if is_interrupted and (self.restartable or is_preempted(status) or not self.rerun):
+            return Retry(failures, 0.0) if self.rerun else None
         if self.retries and is_maintenance(status):
             return Retry(failures, 0.0)
         if failures < self.retries and is_retryable(status):

@@ -399,7 +399,7 @@ class Claim(_message.Message):
     def task(self) -> _types_pb2.TaskInfo: ...
     @_builtins.property
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Offer.Operation]:
-        """One CREATE or GROW_VOLUME for a volume of the task, after at most one RESERVE of its disk.
+        """One CREATE or GROW_VOLUME for each volume of the task, after at most one RESERVE of its disk.
         The operations take no ID, and are applied only if the task launches.
         """
 

@@ -45,6 +45,11 @@ def _busy_world():
         number = world.request("POST", "/submissions", {"job": job})["number"]
         world.run_for(1)
         world.request("POST", f"/submissions/{number}:note", {"message": "full", "cause": "memory"})
+    if FORMAT >= 7:
+        volumes = [{"id": name, "path": f"/{name}", "size": "1MB"} for name in ("data", "wal")]
+        mounts = ["volume:pages:/pages", "volume:models:/models:cache"]
+        world.apply(service("wiki", image="i", volume=volumes, mounts=mounts, kill_mode="all"))
+        world.run_for(3)
     return world
 
 

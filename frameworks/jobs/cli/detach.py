@@ -50,7 +50,7 @@ _MAPPED: Final = frozenset(
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
     | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
-    | {"master", "detach", "quiet", "kill_mode", "rlimits", *DETACH_OPTIONS}
+    | {"master", "detach", "quiet", "rerun", "kill_mode", "rlimits", *DETACH_OPTIONS}
 )
 _ADVICE: Final = {
     "ports": "run a service with `mesos-py job apply`",
@@ -215,9 +215,6 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "kill_signal": spec.stopping and spec.stopping.signal,
         "kill_grace": options["kill_grace_s"] is not None and duration_text(spec.grace_s),
         "timeout_notice": options["time_limit_notice"],
-        # An unreachable instance may still be running, so replace it only with --retry, as `run`
-        # does without --detach.
-        "replace_after": None if spec.retries else "never",
     }
     job |= {key: value for key, value in optional.items() if value}
     for key in ("pausable", "max_failures", "rerun", "preemption_signal", "kill_mode"):

@@ -6,9 +6,17 @@ import heapq
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, evictions, gangs, runs, services, vacancies
+from frameworks.jobs.core.control import (
+    attempts,
+    evictions,
+    gangs,
+    returns,
+    runs,
+    services,
+    vacancies,
+)
 from frameworks.jobs.core.control.rollout import is_movable
-from frameworks.jobs.core.placement import volumes
+from frameworks.jobs.core.placement import homes, volumes
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state import results
@@ -52,12 +60,13 @@ _TIMED_OUT: Final = TaskStatus(
 def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) -> None:
     """Apply a task status update. The acknowledgement is sent after the changes are stored."""
     task_id = status.task_id.value
-    job = framework.tasks.get(task_id)
+    job = framework.tasks.get(task_id) or returns.take_back(s, framework, status)
     if job is not None and (digest := status.container_status.image_digest):
         runs.on_image_digest(s, job, job.attempts[task_id], digest)
     has_run = status.state in (states.TASK_RUNNING, states.TASK_FINISHED)
     if job is not None and (has_run or status.HasField("exit_status")):
         volumes.on_ran(s, job, job.attempts[task_id])
+        homes.record(s, job, job.attempts[task_id], has_run=True)
     if job is None:
         _on_unknown_task(s, framework, status)
     elif status.state not in states.TERMINAL:
@@ -274,7 +283,7 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
             accepts[agent_id] |= is_drain
             job.vacating = True
             s.wake(job)
-        elif not is_drain and (job.type == BATCH or job.spec.task.volume):
+        elif not is_drain and (job.type == BATCH or job.spec.task.is_pinned):
             accepts[agent_id] = False
     for agent_id, offer in offers.items():
         filters = _DRAIN_FILTERS if offer.draining else None

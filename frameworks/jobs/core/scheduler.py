@@ -16,6 +16,7 @@ from frameworks.jobs.core import events
 from frameworks.jobs.core.control import attempts, jobs
 from frameworks.jobs.core.control import clock as wall_clock
 from frameworks.jobs.core.placement import adoption, claims, demand, ranks, repeats
+from frameworks.jobs.core.placement.gangs import could_fit
 from frameworks.jobs.core.placement.placer import find_blocker, has_room
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
@@ -231,7 +232,7 @@ class JobScheduler:
                     s.demand_changed(framework)
         try:
             adoption.adopt(s, job)
-            jobs.reconcile(s, job, has_room, find_blocker)
+            jobs.reconcile(s, job, has_room, find_blocker, could_fit)
             repeats.withhold(s, job)
             inputs.publish(s, job)
             inputs.supply(s, job)

@@ -1,4 +1,4 @@
-"""Let a transaction create or grow the persistent volume that its task uses.
+"""Let a transaction create or grow the persistent volumes that its task uses.
 
 The volume operations are applied only when the task launches. Until then, the transaction simply
 asks for the disk from which the volume will be made. Quota, bookings and waiting transactions can
@@ -8,6 +8,8 @@ thus ignore the operations, and a rejected launch leaves no reservation behind.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
 
 from master.core.offers import resource_operations
 from master.core.offers.launch_plan import LaunchPlan, Operation, ValidTask
@@ -17,19 +19,28 @@ from mesos_py.resources import Resources
 from mesos_py.resources.conversions import conversion_of
 from mesos_py.security.authorization.volumes import reserves_with_volume
 
+_MAX_OPERATIONS: Final = 16
+
 
 def needed_before(plan: LaunchPlan, valid: ValidTask, operations: Sequence[Operation]) -> Resources:
     """Return the resources that a task requires before its volume operations are applied.
 
     Raises MesosPyError if the operations are malformed.
     """
-    *first, last = operations
-    is_volume = last.type in (Operation.CREATE, Operation.GROW_VOLUME)
-    if not is_volume or [each.type for each in first] not in ([], [Operation.RESERVE]):
-        reason = "must be one CREATE or GROW_VOLUME, after at most one RESERVE"
-        raise InvalidValue("operations", len(operations), reason)
-    needed = used = valid.needed
+    kinds = [each.type for each in operations]
+    # Each RESERVE stands for the operation after it, which must make a volume.
+    made = [
+        after if kind == Operation.RESERVE else kind for kind, after in pairwise([*kinds, None])
+    ]
+    if len(kinds) > _MAX_OPERATIONS or not {Operation.CREATE, Operation.GROW_VOLUME} >= set(made):
+        reason = "must be one CREATE or GROW_VOLUME for each volume, after at most one RESERVE"
+        raise InvalidValue(
+            "operations", len(operations), f"{reason}, and at most {_MAX_OPERATIONS}"
+        )
+    needed = used = unmade = valid.needed
     for operation in reversed(operations):
+        is_volume = operation.type != Operation.RESERVE
+        used = unmade if is_volume else used
         if operation.HasField("id"):
             raise InvalidValue("operations.id", operation.id.value, "is not supported in a claim")
         resource_operations.check_resource_count(operation)
@@ -38,6 +49,7 @@ def needed_before(plan: LaunchPlan, valid: ValidTask, operations: Sequence[Opera
             reason = "must produce exactly one volume of the task, or the disk for that volume"
             raise InvalidValue("operations", str(converted), reason)
         needed, used = needed - converted + consumed, consumed
+        unmade = unmade - converted if is_volume else unmade
     return needed
 
 

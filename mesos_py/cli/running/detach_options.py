@@ -11,7 +11,7 @@ from mesos_py.cli.after_option import after_option
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
-DETACH_OPTIONS: Final = ("after", "max_failures", "rerun", "preemption_signal")
+DETACH_OPTIONS: Final = ("after", "max_failures", "preemption_signal")
 _OPTIONS: Final = (
     after_option("With --detach, start"),
     click.option(
@@ -19,12 +19,6 @@ _OPTIONS: Final = (
         type=click.IntRange(1),
         metavar="N",
         help="With --detach, start no more instances once this many have failed.",
-    ),
-    click.option(
-        "--rerun/--no-rerun",
-        default=None,
-        help="With --detach, whether an instance runs again after an interruption, such as "
-        "preemption.  [default: rerun]",
     ),
     click.option(
         "--preemption-signal",
@@ -44,6 +38,5 @@ def detach_options(command: _Command) -> _Command:
 def refuse_detach_options(options: Mapping[str, Any]) -> None:
     """Raise UsageError if a run without --detach has an option that requires --detach."""
     for key in DETACH_OPTIONS:
-        if (value := options.get(key)) not in (None, ()):
-            name = f"no-{key}" if value is False else key.replace("_", "-")
-            raise click.UsageError(f"--{name} requires --detach")
+        if options.get(key) not in (None, ()):
+            raise click.UsageError(f"--{key.replace('_', '-')} requires --detach")

@@ -120,6 +120,8 @@ class Spec:
     spread: bool = False
     is_gang: bool = False
     stopping: Stopping | None = None
+    # Whether an interrupted instance runs again. None selects the defaults of `RetryPolicy`.
+    rerun: bool | None = None
 
     @property
     def grace_s(self) -> float:
@@ -238,7 +240,13 @@ class Job:
         self._by_task = {each.task_id: each for each in self.instances}
         self._agents: dict[str, str] = {}
         first_s = self.spec.retry_delay_s
-        self._policy = RetryPolicy(self.spec.retries, first_s, max(first_s, MAX_RETRY_DELAY_S))
+        self._policy = RetryPolicy(
+            self.spec.retries,
+            first_s,
+            max(first_s, MAX_RETRY_DELAY_S),
+            restartable=bool(self.spec.rerun),
+            rerun=self.spec.rerun is not False,
+        )
         # Waiting instances, except those that are backing off.
         self._queue = ReadyQueue(self.instances)
         self._avoidance = Avoidance()

@@ -86,6 +86,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         priority=check_priority("--priority", options.get("priority", 0)),
         preemptible=options.get("preemptible", False),
         pausable=is_pausable(options),
+        rerun=options.get("rerun") is not False,
         spread=options.get("spread", False),
         is_gang=bool(gang_flag(options)),
         stopping=stopping_of(options),

@@ -58,7 +58,7 @@ def test_limited_command_pauses_the_other_users_tasks_as_documented(run, tmp_pat
     (report,) = examples("Short work does not wait")
     run(*examples("Two users")[0])
     run(*report)
-    until(lambda: "paused" in (tmp_path / "sweep.log").read_text(), LIMIT_S)
+    until(lambda: "lends its CPUs" in (tmp_path / "sweep.log").read_text(), LIMIT_S)
 
 
 def test_higher_priority_preempts_the_users_own_task_as_documented(run):

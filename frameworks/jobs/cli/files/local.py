@@ -13,6 +13,7 @@ from typing import Final
 
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
 from frameworks.jobs.core.spec.files import FileEntry, member_of, parse_entries, path_of
+from frameworks.jobs.core.spec.volume import parse_volumes
 from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
 from mesos_py.uploads import packing
@@ -101,9 +102,7 @@ def _other_paths(job: Json) -> dict[str, str]:
     """Map the paths of the job's secret files, templates and volume to their job fields."""
     taken = dict.fromkeys(job.get("secret_files", ()), "secret_files")
     taken |= {each["path"]: "templates" for each in job.get("templates", ()) if "path" in each}
-    if isinstance(volume := job.get("volume"), dict) and "path" in volume:
-        taken[volume["path"]] = "volume"
-    return taken
+    return taken | {each.path: "volume" for each in parse_volumes(job) if each.path}
 
 
 def dangling_links(job: Json, entries: list[packing.Entry]) -> list[str]:

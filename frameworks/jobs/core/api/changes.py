@@ -12,6 +12,7 @@ from frameworks.jobs.core.control import (
     attempts,
     dependencies,
     jobs,
+    parents,
     rollbacks,
     runs,
     scaling,
@@ -74,6 +75,7 @@ def install(
     old = job.current if job.versions else None
     resumes = job.stopped and resume
     runs_now = cause == "apply" and starts_run(s, job, version)
+    has_old_results = _finds_old_results(s, job, version)
     warnings = consequences(s, job, version, may_run=cause == "apply")
     if is_new := not is_current(job, version):
         count = len(job.versions)
@@ -91,6 +93,10 @@ def install(
         outcome.warnings.append("the job is stopped; `job start` starts it")
     if job.type == BATCH:
         _install_batch(s, job, old, outcome, cause == "apply", runs_now)
+        if has_old_results:
+            parents.mark_used(s, job)
+            if runs_now:
+                outcome.run = runs.start(s, job, "after", parents.time_s(s, job)).number
     elif not job.stopped:
         _install_service(s, job, old, outcome.changed, is_rollback, resumes)
     return outcome
@@ -137,9 +143,20 @@ def supersedes_runs(old: Version, new: Version) -> bool:
     return differs and not (new.has_trigger or spec.paused)
 
 
+def _finds_old_results(s: State, job: Job, new: Version) -> bool:
+    """Return whether the change, rather than a parent's run, makes a job's inputs complete.
+
+    For example, the job is new, is no longer paused or stopped, or has lost a parent that failed.
+    """
+    is_due = bool(job.versions) and not job.stopped and parents.would_trigger(s, job, job.current)
+    return not is_due and parents.would_trigger(s, job, new)
+
+
 def starts_run(s: State, job: Job, new: Version) -> bool:
     """Return whether applying a version starts a run."""
     spec = new.spec
+    if _finds_old_results(s, job, new):
+        return not job.active_runs and parents.is_one_off(s, job, new)
     if job.type != BATCH or new.has_trigger or spec.paused:
         return False
     if job.active_runs:
@@ -172,6 +189,10 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
     If `may_run` is false, installing the version neither starts nor stops runs.
     """
     warnings = volumes.consequences(s, job, new)
+    if _finds_old_results(s, job, new) and not (may_run and starts_run(s, job, new)):
+        warnings.append(
+            "after: waits for its parents' next results; `job start` uses the last ones"
+        )
     if not job.versions:
         return warnings
     ending = [

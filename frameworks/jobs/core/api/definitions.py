@@ -43,7 +43,7 @@ def version_from(
     owner = old.owner if old is not None and old.owner is not None else author
     defaults = _defaults(body, old, author)
     role = spec.role or parse_role("defaults.role", defaults.get("role") or "*")
-    role = role_for(spec.task.volume, role)
+    role = role_for(spec.task.volumes, role)
     user = spec.task.user or fields.name("defaults.user", defaults.get("user") or default_user)
     secrets = body.get("secrets", {})
     if not isinstance(secrets, dict) or secrets.keys() - {"env", "files", "registry_config"}:

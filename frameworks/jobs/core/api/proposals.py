@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from frameworks.jobs.core.api import access, changes, definitions, routing_labels
+from frameworks.jobs.core.api import access, changes, definitions, mounts, routing_labels
 from frameworks.jobs.core.control import rights, service_ports
 from frameworks.jobs.core.placement import adoption, ranks, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -87,7 +87,7 @@ def check(
         version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)
     warnings = definitions.check_after(s, version, pending)
-    warnings += service_ports.check(s, job, version, pending)
+    warnings += service_ports.check(s, job, version, pending) + mounts.warnings(s, version)
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)

@@ -182,6 +182,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     if is_dry:
         unplaced = dry_run.unplaced(s, job, version)
         warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
+        warnings += ["the job is stopped, and applying it starts it again"] * job.stopped
         run = max(job.runs, default=0) + 1 if changes.starts_run(s, job, version) else None
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any, Final
 
 from frameworks.jobs.core.placement import volumes
-from frameworks.jobs.core.spec.volume import MAX_VOLUMES
+from frameworks.jobs.core.spec.volume import MAX_VOLUMES, Volume
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.volumes import Location
@@ -20,42 +20,48 @@ from mesos_py.security.caller import Caller
 _MAX_NAMED: Final = 5
 
 
-def _declared_ids(version: Version) -> list[str]:
-    volume = version.spec.task.volume
-    if volume is None or not volume.size_milli:
-        return []
-    if (count := version.spec.instances) > MAX_VOLUMES:
-        raise InvalidValue("instances", count, f"must be at most {MAX_VOLUMES} with volume.size")
-    return list(map(volume.id_for, range(count)))
+def _declared(version: Version) -> dict[str, Volume]:
+    """Return the volumes with a size of all instances, by ID."""
+    sized, count = (
+        [each for each in version.spec.task.volumes if each.size_milli],
+        version.spec.instances,
+    )
+    if count * len(sized) > MAX_VOLUMES:
+        reason = f"must be at most {MAX_VOLUMES // len(sized)} with volume.size"
+        raise InvalidValue("instances", count, reason)
+    found = {each.id_for(index): each for each in sized for index in range(count)}
+    if len(found) < count * len(sized):
+        raise InvalidValue("volume", [each.pattern for each in sized], "gives two volumes one ID")
+    return found
 
 
 def check(s: State, version: Version) -> None:
     """Raise InvalidValue if a declared volume belongs to another owner or role."""
-    for volume_id in _declared_ids(version):
+    for volume_id in _declared(version):
         if problem := volumes.conflict(s, version, volume_id):
             raise InvalidValue("volume.id", volume_id, problem)
 
 
 def consequences(s: State, job: Job, new: Version) -> list[str]:
     """Return warnings about volumes that stay larger than declared, or are no longer used."""
-    volume, warnings = new.spec.task.volume, []
-    for volume_id in _declared_ids(new):
+    warnings = []
+    for volume_id, volume in _declared(new).items():
         location = volumes.location_of(s, new, volume_id)
-        if volume is not None and location is not None and location.size_mb > volume.size_mb:
+        if location is not None and location.size_mb > volume.size_mb:
             command = shlex.join([agent_name(location.host), volume_id, "--role", location.role])
             warnings.append(
                 f"volume.size: volume {volume_id!r} keeps its {location.size_mb:.10g} MB, because "
                 f"a job never shrinks a volume; stop the job and use `mesos-py volume shrink "
                 f"{command} --by {location.size_mb - volume.size_mb:.10g}`"
             )
-    old = job.spec.task.volume if job.versions else None
-    is_left = old is not None and (volume is None or volume.pattern != old.pattern)
-    return _limited(warnings) + (kept(s, job) if is_left else [])
+    old = job.spec.task.volumes if job.versions else ()
+    is_left = {each.pattern for each in old} - {each.pattern for each in new.spec.task.volumes}
+    return _limited(warnings) + (kept(s, job, _declared(new)) if is_left else [])
 
 
-def kept(s: State, job: Job) -> list[str]:
+def kept(s: State, job: Job, in_use: Container[str] = ()) -> list[str]:
     """Return warnings that the job's volumes still hold data, with commands to destroy them."""
-    own = (each for each in s.volumes if each.job == job.name and each.size_mb)
+    own = (e for e in s.volumes if e.job == job.name and e.size_mb and e.id not in in_use)
     return _limited([_how_to_destroy(each) for each in own if each.owner == job.current.owner])
 
 
@@ -95,6 +101,7 @@ def _view(s: State, location: Location) -> dict[str, Any]:
         "agent_id": location.agent_id,
         "host": location.host,
         "size_mb": location.size_mb or None,
+        "named_volumes": location.names,
         "job": location.job,
         "job_deleted": volumes.job_of(s, location) is None,
     }

@@ -72,7 +72,7 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
 def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
     kinds: dict[Slot, list[tuple[int, int]]] = {}
     for slot in want.slots:
-        kind = slot if want.version.spec.task.volume else slot._replace(instance=0)
+        kind = slot if want.version.spec.task.is_pinned else slot._replace(instance=0)
         kinds.setdefault(kind, []).append((slot.instance, slot.instance))
     if want.more:
         kinds.setdefault(Slot(want.more[0]), []).extend(index_sets.ranges_in(want.more))
@@ -129,7 +129,9 @@ def _launched(job: Job) -> Iterator[Wait]:
         if not attempt.lost_s:
             continue
         host, wait_s = agent_name(attempt.host), job.spec.replace_after_s
-        if wait_s < math.inf:
+        if attempt.is_awaited:
+            reason = f"{host} is unreachable, and the gang does not fit on the other agents"
+        elif wait_s < math.inf:
             reason = f"{host} is unreachable, and replace_after is {duration_text(wait_s)}"
         elif attempt.reported == TASK_UNKNOWN:
             reason = f"the master does not know {host}; stop and start the job to give its task up"

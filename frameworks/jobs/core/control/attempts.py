@@ -52,7 +52,7 @@ def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None])
     """Kill stopping attempts after their drain time, and give up on attempts lost for too long."""
     for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
         if attempt.lost_s:
-            if may_give_up(s, job, attempt):
+            if not attempt.is_awaited and may_give_up(s, job, attempt):
                 _give_up(s, job, attempt)
                 on_given_up(s, job, attempt)
                 s.journal.seal()

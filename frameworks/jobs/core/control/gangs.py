@@ -10,12 +10,13 @@ field commits or aborts the launch atomically.
 
 from __future__ import annotations
 
-import math
-from typing import Final
+from collections.abc import Callable
+from functools import cache
+from typing import Final, TypeAlias
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.state import results
-from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Version, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
@@ -25,6 +26,8 @@ from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
 
 UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
+# A function that returns whether a gang would fit on the reachable agents if they were idle.
+CouldFit: TypeAlias = Callable[[State, Job, Version], bool]
 
 
 def run_of(job: Job, attempt: Attempt) -> Run | None:
@@ -48,7 +51,7 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
         leader_decides = spec.task.gang.until_leader_exits and attempt.index == 0
         completes = leader_decides or run.succeeded == run.instances
     ran = attempt.ran or status.HasField("exit_status")
-    retry = spec.retry_after(status, run.failures, ran=ran)
+    retry = spec.retry_policy.after(status, run.failures, ran=ran)
     current = None if is_intact else Verdict(run.verdict)
     verdict = new_verdict(current, status, retry, failures=run.failures, completes_gang=completes)
     if verdict is None:
@@ -81,17 +84,22 @@ def abort(s: State, job: Job, run: Run) -> None:
     s.wake(job)
 
 
-def check_lost(s: State, job: Job) -> None:
-    """Abort the gangs with a lost member. Call this before `attempts.tend` forgets that member."""
+def check_lost(s: State, job: Job, could_fit: CouldFit) -> None:
+    """Abort the gangs with a lost member. Call this before `attempts.tend` forgets that member.
+
+    A gang is left alone while the remaining agents are too small to run it again, because the lost
+    member may still be working.
+    """
+    fits = cache(lambda version: not version.spec.rerun or could_fit(s, job, version))
     for attempt in job.attempts.values():
+        attempt.is_awaited = False
         if not attempt.lost_s or (run := run_of(job, attempt)) is None:
             continue
-        # Abort even with replace_after = "never", or the other members would hold their resources
-        # indefinitely.
-        is_final = attempt.confirmed and job.spec.replace_after_s == math.inf
-        if is_final or attempts.may_give_up(s, job, attempt):
+        if attempts.may_give_up(s, job, attempt):
+            attempt.is_awaited = bool(run.next_index) and not fits(job.versions[run.version])
             attempt.message = f"{agent_name(attempt.host)} is unreachable"
-            on_end(s, job, run, attempt, UNREACHABLE)
+            if not attempt.is_awaited:
+                on_end(s, job, run, attempt, UNREACHABLE)
 
 
 def settle(s: State, job: Job, run: Run) -> str:
@@ -105,7 +113,8 @@ def settle(s: State, job: Job, run: Run) -> str:
         attempts.stop(s, job, each, reason)
     if succeeded:
         return run.verdict
-    awaited = any(not each.lost_s or job.spec.replace_after_s < math.inf for each in members)
+    # A lost member may yet turn out to have been interrupted, which would restart the gang.
+    awaited = any(job.spec.rerun or not each.lost_s for each in members)
     if run.verdict == Verdict.FAILED and not awaited:
         run.failed, run.failed_indices = 1, [[run.culprit, run.culprit]]
         s.count(job, "failures")

@@ -6,6 +6,7 @@ from frameworks.jobs.core.control import (
     attempts,
     evictions,
     gangs,
+    returns,
     runs,
     service_ports,
     services,
@@ -23,10 +24,12 @@ from frameworks.jobs.core.state.store import Part
 from frameworks.jobs.core.templates import inputs
 
 
-def reconcile(s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker) -> None:
+def reconcile(
+    s: State, job: Job, has_room: HasRoom, find_blocker: FindBlocker, could_fit: gangs.CouldFit
+) -> None:
     """Stop the job's unwanted attempts, and set `job.wants` to the instances to launch."""
     service_ports.backfill(s, job)
-    gangs.check_lost(s, job)
+    gangs.check_lost(s, job, could_fit)
     attempts.tend(s, job, _on_given_up)
     evictions.review(s, job)
     if job.stopped:
@@ -57,6 +60,8 @@ def _on_given_up(s: State, job: Job, attempt: Attempt) -> None:
             attempts.retry(s, job, attempt, attempt.failures)
         else:
             runs.on_end(s, job, attempt, gangs.UNREACHABLE)
+        if spec.rerun and not (attempt.stopping or attempt.dying):
+            returns.remember(s, job, attempt)
     results.record(s, job, attempt, gangs.UNREACHABLE)
 
 

@@ -8,6 +8,7 @@ its parents' results.
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -15,7 +16,7 @@ from frameworks.jobs.core.control import nights, schedules
 from frameworks.jobs.core.control.dependencies import find_parent, watch
 from frameworks.jobs.core.control.nights import Result, time_text
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Job, Run
+from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
 
 # The period assumed for a pipeline that has no schedule.
@@ -52,6 +53,26 @@ def obstacles(s: State, job: Job) -> list[Problem]:
     return [Problem(each.name, "has not succeeded since the last run") for each in used]
 
 
+def would_trigger(s: State, job: Job, version: Version) -> bool:
+    """Return whether the parents' present results would start a run if the job had `version`."""
+    if job.type != BATCH or job.attempts or version.spec.paused or not version.parents:
+        return False
+    trial = _with_version(job, version)
+    return not _problems(s, trial) and (has_new_results(s, trial) or _catches_up(s, trial))
+
+
+def is_one_off(s: State, job: Job, version: Version) -> bool:
+    """Return whether the job's pipeline starts with jobs that run when they are applied."""
+    trial = _with_version(job, version)
+    return not any(each.spec.schedule or each.spec.paused for each in sources(s, trial, trial))
+
+
+def _with_version(job: Job, version: Version) -> Job:
+    trial = copy.copy(job)
+    trial.versions = {version.number: version}
+    return trial
+
+
 def _catches_up(s: State, job: Job) -> bool:
     """Return whether the job must rerun because its last run used mismatched parent results.
 
@@ -80,9 +101,14 @@ def hold(s: State, job: Job, run: Run) -> str:
 
 def problems(s: State, job: Job) -> list[Problem]:
     """Return why the parents' results are unusable, and wake the job when a parent changes."""
-    found = []
     for name in job.current.parents:
         watch(s, job, name)
+    return _problems(s, job)
+
+
+def _problems(s: State, job: Job) -> list[Problem]:
+    found = []
+    for name in job.current.parents:
         if problem := _problem(s, job, name, find_parent(s, job.current, name)):
             found.append(problem)
     if not found and len(job.current.parents) > 1 and (pair := nights.find_stale(results(s, job))):

@@ -18,7 +18,7 @@ _RECHECK_S: Final = 5.0
 
 def require_launch(caller: Caller, version: Version) -> None:
     """Raise Forbidden unless the caller may launch a version."""
-    if (volume := version.spec.task.volume) is not None and volume.size_milli:
+    if any(each.size_milli for each in version.spec.task.volumes):
         _require_volumes(caller, version.role)
     try:
         caller.require(Action.REGISTER_FRAMEWORKS, version.role)

@@ -278,4 +278,4 @@ def _is_settled(job: Job, attempt: Attempt) -> bool:
 
 def is_movable(job: Job) -> bool:
     """Return whether the job's instances can move to other agents ahead of maintenance."""
-    return job.type == SERVICE and job.spec.task.volume is None
+    return job.type == SERVICE and not job.spec.task.is_pinned

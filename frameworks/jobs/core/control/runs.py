@@ -238,7 +238,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if status.state == TASK_FINISHED:
         run.succeeded += 1
         run.avoidance.succeeded(attempt.index, attempt.agent_id)
-    elif again := spec.retry_after(status, attempt.failures, ran=ran):
+    elif again := spec.retry_policy.after(status, attempt.failures, ran=ran):
         if again.failures > attempt.failures:
             s.count(job, "failures")
             run.avoidance.failed(attempt.index, attempt.agent_id, s.now_s + again.delay_s)

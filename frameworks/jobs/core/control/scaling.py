@@ -34,7 +34,7 @@ _ROOM_WAIT_S: Final = 3.0
 
 def has_fixed_indices(spec: JobSpec) -> bool:
     """Return whether a running instance must keep its index."""
-    return bool(spec.task.volume) or spec.task.compat_env != "marathon"
+    return spec.task.is_pinned or spec.task.compat_env != "marathon"
 
 
 def stop_surplus(s: State, job: Job, find_blocker: FindBlocker) -> None:

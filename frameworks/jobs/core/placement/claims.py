@@ -20,8 +20,8 @@ import math
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
-from frameworks.jobs.core.control import attempts, rights, runs, tasks
-from frameworks.jobs.core.placement import demand, gangs, volumes
+from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks
+from frameworks.jobs.core.placement import demand, gangs, homes, volumes
 from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
@@ -66,6 +66,8 @@ def place(s: State, job: Job) -> None:
         s.demand_changed(framework)
         if not rights.may_launch(s, job, want.version) or room is None:
             continue
+        if returns.is_expected(s, job, room):
+            continue
         if want.run is not None and not want.version.spec.task.gang:
             _steer_retries(s, job, want, want.run, room)
         scopes = _scopes(s, job, framework)
@@ -75,7 +77,8 @@ def place(s: State, job: Job) -> None:
             commit(s, job, want, framework, scopes)
         if want:
             _wake_after_maintenance(s, job, want, room)
-            if (volume := want.version.spec.task.volume) and volume.size_milli:
+            task = want.version.spec.task
+            if any(v.size_milli for v in task.volumes) or task.named_volumes:
                 s.wake(job, s.now_s + volumes.RECHECK_S)
     job.wants = [want for want in job.wants if want]
     if job.wants and job.pace.refusals and may_retry:
@@ -147,7 +150,7 @@ def _may_commit(s: State, job: Job, want: Want, framework: Framework) -> bool:
 def _steer_retries(s: State, job: Job, want: Want, run: Run, room: Room) -> None:
     """Keep retries away from the agents on which they have failed."""
     task = want.version.spec.task
-    if task.volume or not any(slot.instance in run.avoidance for slot in want.slots):
+    if task.volumes or not any(slot.instance in run.avoidance for slot in want.slots):
         return
     placer = Placer(s, job, want.version, room)
     suitable = {
@@ -328,8 +331,9 @@ def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
 
 
 def _store(s: State, job: Job, attempt: Attempt, claim: Claim) -> None:
-    if claim.provision is not None:
-        volumes.on_claim(s, job, attempt, claim.provision)
+    for provision in claim.provisions:
+        volumes.on_claim(s, job, attempt, provision)
+    homes.record(s, job, attempt, has_run=False)
     job.attempts[attempt.task_id] = attempt
     s.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
     s.save(job, attempt)

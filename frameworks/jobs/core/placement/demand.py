@@ -244,7 +244,9 @@ def _committed(framework: Framework, link: Link) -> Iterator[Need]:
 def _is_confined(framework: Framework, task: TaskSpec) -> bool:
     """Return whether a task's placement rules, volume or image rule out some agents."""
     room = framework.room
-    return bool(task.rules or task.volume) or (room is not None and room.is_confined_by_image(task))
+    return bool(task.rules or task.is_pinned) or (
+        room is not None and room.is_confined_by_image(task)
+    )
 
 
 def _runs_anywhere(framework: Framework, want: Want) -> bool:
@@ -259,8 +261,8 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
     task, placer = want.version.spec.task, Placer(s, job, want.version, room)
     if task.gang:
         return list(_gang_need(s, job, want, placer, room))
-    kinds = Counter(slot if task.volume else slot._replace(instance=0) for slot in want.slots)
-    if want.more and not task.volume:
+    kinds = Counter(slot if task.is_pinned else slot._replace(instance=0) for slot in want.slots)
+    if want.more and not task.is_pinned:
         kinds[_ANY_SLOT] += len(want.more)
     if len(kinds) > _MAX_KINDS:
         framework.partly_declared.add(job)
@@ -272,7 +274,7 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         is_single = task.rules.max_per or task.fixed_ports
         if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
-            if task.volume:
+            if task.is_pinned:
                 need = replace(need, resources=placer.size_of(slot))
             needs.append(_restricted(need, agents, room))
     return needs
@@ -280,7 +282,7 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
 
 def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> Iterator[Need]:
     task, need = want.version.spec.task, _need_of(job, want.version, len(want))
-    if task.volume or task.rules.max_per.keys() - {HOSTNAME}:
+    if task.is_pinned or task.rules.max_per.keys() - {HOSTNAME}:
         # A `Need` cannot express volumes or `max_per` on attributes, so list the agents of one
         # valid placement.
         if counts := gangs.plan(s, job, want.version, room.idle()).counts:

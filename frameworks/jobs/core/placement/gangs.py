@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -77,6 +77,14 @@ def plan(
     return Plan([], f"at most {most} of the gang's {size} instances fit with one {gang.same!r}")
 
 
+def could_fit(s: State, job: Job, version: Version) -> bool:
+    """Return whether a gang would fit on the reachable agents if they were idle."""
+    if (room := s.watch(version, job, always=True)) is None:
+        return False
+    own = set(job.attempts.values())
+    return any(plan(s, job, version, each, own).members for each in (room.idle(), room))
+
+
 def _fill(placer: Placer, spec: JobSpec, seed: str) -> Plan:
     """Place all members, or explain why the next one does not fit."""
     members = _take_members(placer, spec, seed)
@@ -89,15 +97,19 @@ def _fill(placer: Placer, spec: JobSpec, seed: str) -> Plan:
 
 def _take_members(placer: Placer, spec: JobSpec, seed: str) -> list[tuple[CellAgent, Claim]]:
     """Place members until one does not fit, and return them in rank order."""
-    fills = not (spec.task.volume or spec.spread)
+    is_packed = not (spec.task.volumes or spec.spread)
+    order = deque(placer.gang_order() if is_packed else ())
     members: list[tuple[CellAgent, Claim]] = []
     for slot in map(Slot, range(spec.instances)):
-        same = placer.choose(Slot(slot.instance, members[-1][0].id)) if fills and members else None
-        if (agent := same or placer.choose(slot)) is None:
+        while order and not placer.can_take(order[0], Slot(1)):
+            order.popleft()
+        # Only the leader can pass over an agent here, because it also needs a port.
+        fitting = (each for each in order if placer.can_take(each, slot))
+        if (agent := next(fitting, None) if is_packed else placer.choose(slot)) is None:
             break
         members.append((agent, placer.take(agent, slot, seed)))
-    if not spec.task.volume:
+    if not spec.task.volumes:
         # Give each agent consecutive ranks. The leader stays first.
-        order = {agent_id: position for position, agent_id in enumerate(Plan(members).counts)}
-        members.sort(key=lambda each: order[each[0].id])
+        ranks = {agent_id: position for position, agent_id in enumerate(Plan(members).counts)}
+        members.sort(key=lambda each: ranks[each[0].id])
     return members

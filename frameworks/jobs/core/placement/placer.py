@@ -11,6 +11,7 @@ from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from frameworks.jobs.core.placement import provisioning, volumes
+from frameworks.jobs.core.placement.homes import Homes
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room, down_s
@@ -21,8 +22,9 @@ from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
+from mesos_py.resources.vector import total as sum_of
 from mesos_py.scheduler.maintenance import maintenance_of
-from mesos_py.scheduler.placement import best_fit
+from mesos_py.scheduler.placement import best_fit, gang_order
 from mesos_py.v1.types_pb2 import Offer
 
 # How long a service avoids an agent, if possible, after an instance failed on that agent before
@@ -41,13 +43,13 @@ class Claim(NamedTuple):
     taken: Resources
     resources: Resources
     ports: list[int]
-    # Set only if the job declares a volume with a size.
-    provision: provisioning.Provision | None = None
+    # Only for the volumes that the job declares with a size.
+    provisions: tuple[provisioning.Provision, ...] = ()
 
     @property
     def operations(self) -> tuple[Offer.Operation, ...]:
         """The operations that the master must apply before the launch."""
-        return () if self.provision is None else self.provision.operations
+        return tuple(operation for each in self.provisions for operation in each.operations)
 
 
 class Placer:
@@ -62,9 +64,8 @@ class Placer:
         self._s, self._job, self._room = s, job, room
         self._task, self._spread = version.spec.task, version.spec.spread
         self._version, self._ended = version, ended
+        self._homes = Homes(s, version, room)
         self._limit_s = version.spec.hard_limit_s
-        # The number of gang members that have no agent yet.
-        self._missing = version.spec.instances
         self._fixed = ranges.normalised((port, port) for port in self._task.fixed_ports)
         self._dynamic = sum(not port.host for port in self._task.ports)
         framework = s.framework_for(version)
@@ -93,8 +94,8 @@ class Placer:
 
     def choose(self, slot: Slot) -> CellAgent | None:
         """Return the best agent that can take an instance now."""
-        if slot.agent_id or (self._task.volume and self._site(slot) is not volumes.NEW):
-            return next((a for a in self.agents_for(slot) if self._can_take(a, slot)), None)
+        if slot.agent_id or self._site(slot) is not volumes.NEW:
+            return next((a for a in self.agents_for(slot) if self.can_take(a, slot)), None)
         if self._heap is None:
             self._heap = [(self.rank(a), a.id) for a in self._candidates()]
             heapq.heapify(self._heap)
@@ -104,7 +105,7 @@ class Placer:
             agent = self._room.view.agents[agent_id]
             if (current := self.rank(agent)) > rank:
                 heapq.heapreplace(heap, (current, agent_id))
-            elif not self._can_take(agent, Slot(slot.instance)):
+            elif not self.can_take(agent, Slot(slot.instance)):
                 heapq.heappop(heap)
             elif _excluded(agent, slot):
                 passed.append(heapq.heappop(heap))
@@ -114,27 +115,27 @@ class Placer:
             heapq.heappush(heap, each)
         return found
 
-    def _site(self, slot: Slot) -> volumes.Site | None:
-        """Return where an instance's volume is, or None if the job has no volume with a size."""
-        if (volume := self._task.volume) is None or not volume.size_milli:
-            return None
-        volume_id = volume.id_for(slot.instance)
-        site = volumes.find(self._s, self._version, self._room, volume_id)
-        # Check the scheduler's own records for a task that uses the volume. The cell state does not
-        # yet show a volume that a pending launch is creating.
-        if site.agent and (location := volumes.location_of(self._s, self._version, volume_id)):
-            user = volumes.user_of(self._s, location)
-            if user is not None and user not in self._ended:
-                problem = f"volume {volume_id!r} is in use by job {location.job!r}"
-                return volumes.Site(problem=problem)
-        return site
+    def _site(self, slot: Slot) -> volumes.Site:
+        """Return where an instance's data is, or NEW if the instance can run anywhere."""
+        if not self._task.is_pinned or slot.agent_id:
+            return volumes.NEW
+        sites = [self._homes.find(slot.instance)] if self._task.named_volumes else []
+        for each in self._task.volumes:
+            volume_id = each.id_for(slot.instance)
+            sites.append(
+                volumes.find(self._s, self._version, self._room, volume_id, self._ended)
+                if each.size_milli
+                else volumes.find_existing(self._room, volume_id)
+            )
+        return volumes.common_site(sites)
 
     def size_of(self, slot: Slot) -> Resources:
-        """Return an instance's resources, including the disk to create or grow its volume."""
-        if (site := self._site(slot)) is None:
+        """Return an instance's resources, including the disk to create or grow its volumes."""
+        if not (declared := self._task.volumes):
             return self._task.size
-        total = EMPTY if site.agent is None else self._room.total(site.agent)
-        return self._task.size + provisioning.missing_disk(self._version, slot.instance, total)
+        total = EMPTY if (agent := self._site(slot).agent) is None else self._room.total(agent)
+        missing = (provisioning.missing_disk(each, slot.instance, total) for each in declared)
+        return self._task.size + sum_of(missing)
 
     def _candidates(self) -> list[CellAgent]:
         if self._allowed is None:
@@ -142,7 +143,8 @@ class Placer:
         agents = self._room.view.agents
         return [agents[each] for each in self._allowed if each in agents]
 
-    def _can_take(self, agent: CellAgent, slot: Slot) -> bool:
+    def can_take(self, agent: CellAgent, slot: Slot) -> bool:
+        """Return whether an instance can start on an agent now."""
         is_allowed = self._allowed is None or self._allowed[agent.id] > 0
         return is_allowed and not self._obstacle(agent, slot)
 
@@ -155,7 +157,17 @@ class Placer:
 
     def open_agents(self) -> list[CellAgent]:
         """Return the agents that can take a member of a gang, other than its leader."""
-        return [agent for agent in self._candidates() if self._can_take(agent, Slot(1))]
+        return [agent for agent in self._candidates() if self.can_take(agent, Slot(1))]
+
+    def gang_order(self) -> list[CellAgent]:
+        """Return the agents in the order in which a gang without `spread` fills them."""
+        return gang_order(
+            sorted(self.open_agents(), key=lambda agent: agent.id),
+            self._version.spec.instances,
+            tier=lambda agent: (*self._last_resort(agent), not self._room.free(agent).has_reserved),
+            slots=self.slots,
+            fit=lambda agent: best_fit(self._room.free(agent)),
+        )
 
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance's resources from an agent. `seed` randomizes the choice of ports."""
@@ -168,22 +180,20 @@ class Placer:
         wanted = (
             task.size + Resources.of(ports=[(p, p) for p in set(ports)]) if ports else task.size
         )
-        provision = provisioning.plan(self._version, slot.instance, free) if task.volume else None
-        taken = take_any(free if provision is None else free - provision.taken, wanted)
+        provisions = provisioning.plan(self._version, slot.instance, free)
+        assert provisions is not None
+        taken = take_any(free - sum_of(p.taken for p in provisions) if provisions else free, wanted)
         assert taken is not None
         resources = taken
-        if task.volume is not None and provision is not None:
-            volume = provision.volume
-            taken += provision.taken
-            resources += volume_at(volume, task.volume.path) if task.volume.path else volume
+        for declared, used, volume, _ in provisions:
+            taken += used
+            resources += volume_at(volume, declared.path) if declared.path else volume
         self._room.take(agent, taken)
         self._count(agent, 1, True)
         self._placed[agent.id] += 1
-        self._missing -= 1
         if self._allowed is not None:
             self._allowed[agent.id] -= 1
-        is_declared = task.volume is not None and task.volume.size_milli
-        return Claim(taken, resources, ports, provision if is_declared else None)
+        return Claim(taken, resources, ports, tuple(p for p in provisions if p.declared.size_milli))
 
     def agents_for(self, slot: Slot) -> Iterable[CellAgent]:
         """Return an instance's candidate agents: the agent that it is pinned to, or all agents."""
@@ -192,12 +202,7 @@ class Placer:
             return [agents[slot.agent_id]] if slot.agent_id in agents else []
         if (site := self._site(slot)) is volumes.NEW:
             return agents.values()
-        if site is not None:
-            return [] if site.agent is None else [site.agent]
-        if self._task.volume is not None:
-            found = self._room.volumes.get(self._task.volume.id_for(slot.instance), [])
-            return found if len(found) == 1 else []
-        return agents.values()
+        return [] if site.agent is None else [site.agent]
 
     def unsuitable(self, agent: CellAgent, slot: Slot) -> str:
         """Return why an agent is unusable regardless of its free CPUs and memory, or ""."""
@@ -225,7 +230,7 @@ class Placer:
 
     def explain(self, slot: Slot) -> str:
         """Return why an instance fits on no agent, or "" if some agent can take it."""
-        if (site := self._site(slot)) is not None and site.problem:
+        if (site := self._site(slot)).problem:
             return site.problem
         hosts: dict[str, list[str]] = {}
         for agent in self.agents_for(slot):
@@ -233,14 +238,10 @@ class Placer:
             if not (reason := self._obstacle(agent, slot) or refusal):
                 return ""
             hosts.setdefault(reason, []).append(agent_name(agent.hostname))
-        if not hosts and site is None and (volume := self._task.volume) is not None:
-            volume_id = volume.id_for(slot.instance)
-            who = "more than one" if volume_id in self._room.volumes else "no reachable"
-            return f"{who} agent has volume {volume_id!r} for role {self._room.role!r}"
         common = sorted(hosts.items(), key=lambda pair: -len(pair[1]))[:_MAX_REASONS]
         parts = (f"{f'{len(on)} agents' if len(on) > 1 else on[0]}: {why}" for why, on in common)
         text = "; ".join(parts) or "the cluster has no agents"
-        if site is not None and site.agent is not None:
+        if site.agent is not None:
             return f"{text} (the instance's volume is on that agent)"
         return text
 
@@ -273,8 +274,9 @@ class Placer:
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"less than {amount} free beyond {kept}"
             return f"less than {amount} {'in total' if too_small else 'free'}"
-        if size != self._task.size and not provisioning.source_disk(
-            self._version, slot.instance, self._room.free(agent)
+        if (
+            size != self._task.size
+            and provisioning.plan(self._version, slot.instance, self._room.free(agent)) is None
         ):
             return "too little of the free disk has a reservation that suits the volume"
         if agent.id in self._kept:
@@ -297,11 +299,11 @@ class Placer:
                 return f"port {missing[0][0]} is in use"
             if ranges.count(free) < ranges.count(self._fixed) + self._dynamic:
                 return "too few free ports"
-        if task.volume is not None:
-            volume_id = task.volume.id_for(slot.instance)
+        for volume in task.volumes:
+            volume_id = volume.id_for(slot.instance)
             if volume_id not in volumes_in(room.free(agent)):
                 exists = volume_id in volumes_in(room.total(agent))
-                if exists or not task.volume.size_milli:
+                if exists or not volume.size_milli:
                     return f"volume {volume_id!r} {'is in use' if exists else 'does not exist'}"
         return ""
 
@@ -310,14 +312,12 @@ class Placer:
         attributes, free = self._room.attributes(agent), self._room.free(agent)
         counts = [self._staying[key, attributes.get(key)] for key in self._spread]
         fit: tuple[int, ...] = best_fit(free)
-        if not counts and self._task.gang:
-            # Use as few agents as possible. If several can hold all remaining members, use best
-            # fit.
-            fit = -min(self.slots(agent), self._missing), *fit
-        elif counts and "gpus" not in self._task.size.scalars:
+        if counts and "gpus" not in self._task.size.scalars:
             fit = (-fit[-1],)
-        last_resort = -down_s(agent), self._is_suspect(agent), self._room.view.is_surplus(agent)
-        return *last_resort, *counts, not free.has_reserved, *fit
+        return *self._last_resort(agent), *counts, not free.has_reserved, *fit
+
+    def _last_resort(self, agent: CellAgent) -> tuple[float, ...]:
+        return -down_s(agent), self._is_suspect(agent), self._room.view.is_surplus(agent)
 
     def is_safe(self, agent: CellAgent) -> bool:
         """Return whether an agent has no announced maintenance and no recent failure of the job."""
@@ -389,7 +389,7 @@ def release(room: Room, job: Job, attempt: Attempt) -> None:
     room.release(agent, task.size)
     if attempt.ports:
         room.release(agent, Resources.of(ports=[(port, port) for port in set(attempt.ports)]))
-    if task.volume is not None:
-        volume_id = task.volume.id_for(attempt.index)
+    for volume in task.volumes:
+        volume_id = volume.id_for(attempt.index)
         if volume_id not in volumes_in(room.free(agent)):
             room.release(agent, volumes_in(room.total(agent)).get(volume_id, EMPTY))

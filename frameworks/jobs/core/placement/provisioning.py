@@ -1,9 +1,10 @@
-"""Plan the operations that give an instance its volume at the declared size."""
+"""Plan the operations that give an instance its volumes at their declared sizes."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from frameworks.jobs.core.spec.volume import Volume
 from frameworks.jobs.core.state.records import Version
 from mesos_py.builders import volumes
 from mesos_py.builders.reservations import reserve, reserved_for
@@ -21,11 +22,13 @@ class Provision(NamedTuple):
     """A plan for providing an instance's volume.
 
     Attributes:
+        declared: The volume in the job's definition.
         taken: The free resources that the plan uses.
         volume: The resulting volume.
         operations: The operations that create or grow the volume.
     """
 
+    declared: Volume
     taken: Resources
     volume: Resources
     operations: tuple[Offer.Operation, ...] = ()
@@ -36,22 +39,20 @@ class Provision(NamedTuple):
         return not self.taken.has_volumes
 
 
-def missing_disk(version: Version, index: int, available: Resources) -> Resources:
+def missing_disk(declared: Volume, index: int, available: Resources) -> Resources:
     """Return the additional disk needed to bring an instance's volume to its declared size."""
-    declared = version.spec.task.volume
-    if declared is None or not declared.size_milli:
-        return EMPTY
     existing = volumes.volumes_in(available).get(declared.id_for(index), EMPTY)
     milli = declared.size_milli - sum(existing.scalars.values())
     return Resources({"disk": milli}) if milli > 0 else EMPTY
 
 
-def source_disk(version: Version, index: int, free: Resources) -> Resources | None:
+def _source_disk(
+    version: Version, declared: Volume, index: int, free: Resources
+) -> Resources | None:
     """Return free disk for creating or growing a volume, or None if there is too little."""
-    assert version.spec.task.volume is not None
-    if not (missing := missing_disk(version, index, free)):
+    if not (missing := missing_disk(declared, index, free)):
         return EMPTY
-    volume_id, milli = version.spec.task.volume.id_for(index), missing.scalars["disk"]
+    volume_id, milli = declared.id_for(index), missing.scalars["disk"]
     existing = volumes.volumes_in(free).get(volume_id)
     disks = (k for k in free.scalars if keys.plain_name(k) == "disk" and not keys.is_volume(k))
     # Use reserved disk before unreserved disk, as for any other resource.
@@ -66,18 +67,24 @@ def source_disk(version: Version, index: int, free: Resources) -> Resources | No
     return None
 
 
-def plan(version: Version, index: int, free: Resources) -> Provision:
-    """Plan how to create, grow or reuse an instance's volume.
+def plan(version: Version, index: int, free: Resources) -> list[Provision] | None:
+    """Plan how to create, grow or reuse an instance's volumes. Return None if disk is lacking."""
+    found = []
+    for declared in version.spec.task.volumes:
+        if (disk := _source_disk(version, declared, index, free)) is None:
+            return None
+        found.append(_provide(version, declared, index, free, disk))
+        free -= found[-1].taken
+    return found
 
-    The caller must have checked with `source_disk` that there is enough free disk.
-    """
-    declared, disk = version.spec.task.volume, source_disk(version, index, free)
-    assert declared is not None
-    assert disk is not None
+
+def _provide(
+    version: Version, declared: Volume, index: int, free: Resources, disk: Resources
+) -> Provision:
     volume_id, owner = declared.id_for(index), version.owner
     existing = volumes.volumes_in(free).get(volume_id, EMPTY)
     if not disk:
-        return Provision(existing, existing)
+        return Provision(declared, existing, existing)
     operations = []
     if (reserved := _reserved(version, volume_id, disk)) != disk:
         operations.append(reserve(disk, version.role, principal=owner, labels={LABEL: volume_id}))
@@ -89,7 +96,7 @@ def plan(version: Version, index: int, free: Resources) -> Provision:
         operations.append(
             volumes.create_volume(reserved, volume_id, declared.path, principal=owner)
         )
-    return Provision(existing + disk, volume, tuple(operations))
+    return Provision(declared, existing + disk, volume, tuple(operations))
 
 
 def _reserved(version: Version, volume_id: str, disk: Resources) -> Resources:

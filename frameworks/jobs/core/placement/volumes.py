@@ -9,6 +9,7 @@ the record is dropped.
 from __future__ import annotations
 
 import shlex
+from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
 from frameworks.jobs.core.placement.provisioning import LABEL, Provision
@@ -38,6 +39,9 @@ class Site(NamedTuple):
 
 
 NEW: Final = Site()
+TOO_MANY: Final = Site(
+    problem=f"an owner may have {MAX_VOLUMES} volumes; see `mesos-py job volumes`"
+)
 
 
 def location_of(s: State, version: Version, volume_id: str) -> Location | None:
@@ -62,18 +66,39 @@ def conflict(s: State, version: Version, volume_id: str) -> str:
     return ""
 
 
-def find(s: State, version: Version, room: Room, volume_id: str) -> Site:
-    """Decide where an instance can use or create its declared volume."""
+def common_site(sites: Sequence[Site]) -> Site:
+    """Return where an instance can use or create all of its volumes."""
+    agents = {each.agent.id: each.agent for each in sites if each.agent is not None}
+    if problem := next((each.problem for each in sites if each.problem), ""):
+        return Site(problem=problem)
+    if len(agents) > 1:
+        hosts = " and ".join(agent_name(each.hostname) for each in agents.values())
+        return Site(problem=f"the instance's volumes are on different agents: {hosts}")
+    return next(map(Site, agents.values()), NEW)
+
+
+def find_existing(room: Room, volume_id: str) -> Site:
+    """Find the agent with a volume that no job declares."""
+    if len(holders := room.volumes.get(volume_id, [])) == 1:
+        return Site(holders[0])
+    who = "more than one" if holders else "no reachable"
+    return Site(problem=f"{who} agent has volume {volume_id!r} for role {room.role!r}")
+
+
+def find(s: State, version: Version, room: Room, volume_id: str, ended: Container[Attempt]) -> Site:
+    """Decide where an instance can use or create a declared volume, once `ended` have ended."""
     holders = room.volumes.get(volume_id, [])
     if (location := location_of(s, version, volume_id)) is not None:
-        return _recorded_site(s, location, room, holders)
+        site, user = _recorded_site(s, location, room, holders), user_of(s, location)
+        # The cell state does not yet show a volume that a pending launch is creating.
+        if site.agent and user is not None and user not in ended:
+            return Site(problem=f"volume {volume_id!r} is in use by job {location.job!r}")
+        return site
     if problem := conflict(s, version, volume_id):
         return Site(problem=problem)
     if s.volumes.counts[version.owner] >= MAX_VOLUMES:
-        return Site(problem=f"an owner may have {MAX_VOLUMES} volumes; see `mesos-py job volumes`")
-    if len(holders) > 1:
-        return Site(problem=f"more than one agent has volume {volume_id!r} for role {room.role!r}")
-    return Site(holders[0]) if holders else NEW
+        return TOO_MANY
+    return find_existing(room, volume_id) if holders else NEW
 
 
 def _recorded_site(s: State, location: Location, room: Room, holders: list[CellAgent]) -> Site:
@@ -82,14 +107,19 @@ def _recorded_site(s: State, location: Location, room: Room, holders: list[CellA
     agent = room.view.agents.get(location.agent_id) or next(same_host, None)
     name, host = f"volume {location.id!r}", agent_name(location.host)
     if agent is None:
-        advice = f"if that agent will not return, {_way_out(location)}"
-        return Site(problem=f"{name} is on {host}, which is unreachable or gone; {advice}")
+        return out_of_reach(location, name)
     if agent.inactive or not location.used or any(each.id == agent.id for each in holders):
         return Site(agent)
     if job_of(s, location) is None and not holders:
         # Both the job and its volume were deleted, so the owner wants a fresh start.
         return NEW
     return Site(problem=f"{name} no longer exists on {host}; {_way_out(location)}")
+
+
+def out_of_reach(location: Location, name: str) -> Site:
+    """Explain that the agent with a volume is missing. `name` describes the volume."""
+    problem = f"{name} is on {agent_name(location.host)}, which is unreachable or gone"
+    return Site(problem=f"{problem}; if that agent will not return, {_way_out(location)}")
 
 
 def _way_out(location: Location) -> str:
@@ -113,7 +143,7 @@ def on_claim(s: State, job: Job, attempt: Attempt, provision: Provision) -> None
     """Record which agent holds a volume, in the same registry write as the attempt."""
     version, volume, is_new = job.version_of(attempt), provision.volume, provision.is_new
     [key] = volume.names()
-    location = _location(job, attempt, role_of(key))
+    location = new_location(job, attempt, provision.declared.id_for(attempt.index), role_of(key))
     old = location_of(s, version, location.id)
     location.size_mb, location.used = volume.scalar(key), not is_new
     location.is_first_claim = is_new and (old is None or old.used)
@@ -129,14 +159,15 @@ def on_rejected(s: State, job: Job, attempt: Attempt) -> None:
 
     The volume cannot exist in that case, so the next launch may choose any agent.
     """
-    location = _recorded(s, job, attempt)
-    if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
-        s.volumes.erase(s.journal, location)
+    for location in _recorded(s, job, attempt).values():
+        if location is not None and location.is_first_claim and location.task_id == attempt.task_id:
+            s.volumes.erase(s.journal, location)
 
 
 def creation_failure(s: State, job: Job, attempt: Attempt) -> str:
     """Explain a dropped launch that should have created a volume, or return an empty string."""
-    if (location := _recorded(s, job, attempt)) is None or location.used:
+    unused = (each for each in _recorded(s, job, attempt).values() if each and not each.used)
+    if (location := next(unused, None)) is None:
         return ""
     advice = f"see the agent's log, or {_way_out(location)}"
     return f"The agent did not confirm the creation of volume {location.id!r}; {advice}"
@@ -149,32 +180,30 @@ def on_ran(s: State, job: Job, attempt: Attempt) -> None:
     their agent is unreachable.
     """
     version = job.version_of(attempt)
-    if version.spec.task.volume is None or job.type == SYSTEM:
-        return
-    location = _recorded(s, job, attempt)
-    if location is not None and not location.size_mb and location.agent_id != attempt.agent_id:
-        s.volumes.erase(s.journal, location)
-        location = None
-    if location is None and s.volumes.counts[version.owner] < MAX_VOLUMES:
-        location = _location(job, attempt, version.role)
-    if location is not None and not location.used:
-        location.used, location.is_first_claim = True, False
-        s.volumes.save(s.journal, location)
+    for volume_id, known in _recorded(s, job, attempt).items() if job.type != SYSTEM else ():
+        location = known
+        if location is not None and not location.size_mb and location.agent_id != attempt.agent_id:
+            s.volumes.erase(s.journal, location)
+            location = None
+        if location is None and s.volumes.counts[version.owner] < MAX_VOLUMES:
+            location = new_location(job, attempt, volume_id, version.role)
+        if location is not None and not location.used:
+            location.used, location.is_first_claim = True, False
+            s.volumes.save(s.journal, location)
 
 
-def _recorded(s: State, job: Job, attempt: Attempt) -> Location | None:
+def _recorded(s: State, job: Job, attempt: Attempt) -> dict[str, Location | None]:
     version = job.version_of(attempt)
-    volume = version.spec.task.volume
-    return None if volume is None else location_of(s, version, volume.id_for(attempt.index))
+    ids = (each.id_for(attempt.index) for each in version.spec.task.volumes)
+    return {each: location_of(s, version, each) for each in ids}
 
 
-def _location(job: Job, attempt: Attempt, role: str) -> Location:
-    version = job.version_of(attempt)
-    assert version.spec.task.volume is not None
+def new_location(job: Job, attempt: Attempt, volume_id: str, role: str) -> Location:
+    """Build the record of a volume on an attempt's agent."""
     return Location(
-        owner=version.owner,
+        owner=job.version_of(attempt).owner,
         role=role,
-        id=version.spec.task.volume.id_for(attempt.index),
+        id=volume_id,
         agent_id=attempt.agent_id,
         host=attempt.host,
         job=job.name,

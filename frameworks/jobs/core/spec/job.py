@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from frameworks.common import job_fields
@@ -29,9 +29,7 @@ from mesos_py.model.stopping import (
 )
 from mesos_py.model.task_units import check_priority, is_short
 from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
-from mesos_py.scheduler.outcomes import is_fault, is_overdue, never_arrived
-from mesos_py.scheduler.retry import Retry, RetryPolicy
-from mesos_py.v1.types_pb2 import TaskStatus
+from mesos_py.scheduler.retry import RetryPolicy
 
 SERVICE: Final = "service"
 SYSTEM: Final = "system"
@@ -134,15 +132,7 @@ class JobSpec:
     @property
     def retry_policy(self) -> RetryPolicy:
         """The rules for retrying a batch task."""
-        return RetryPolicy(self.retries, restartable=self.replace_after_s < math.inf)
-
-    def retry_after(self, status: TaskStatus, failures: int, *, ran: bool) -> Retry | None:
-        """Return how to retry an ended batch task, or None if the task must not be retried."""
-        retry = self.retry_policy.after(status, failures, ran=ran)
-        was_interrupted = not (is_fault(status) or is_overdue(status))
-        if was_interrupted and not (self.rerun or never_arrived(status, ran=ran)):
-            return None
-        return retry
+        return RetryPolicy(self.retries, restartable=True, rerun=self.rerun)
 
 
 def parse_job(document: object) -> JobSpec:
@@ -245,12 +235,11 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
             raise InvalidValue(
                 "instances", spec.instances, f"a gang may have at most {MAX_MEMBERS}"
             )
-    if (volume := spec.task.volume) is None:
-        return
-    if spec.instances > 1 and INDEX not in volume.pattern:
-        raise InvalidValue("volume", volume.pattern, f"needs {INDEX} for more than one instance")
-    if spec.type == SYSTEM and INDEX in volume.pattern:
-        raise InvalidValue("volume", volume.pattern, "a system job needs the same ID on each agent")
+    for pattern in (each.pattern for each in spec.task.volumes):
+        if spec.instances > 1 and INDEX not in pattern:
+            raise InvalidValue("volume", pattern, f"needs {INDEX} for more than one instance")
+        if spec.type == SYSTEM and INDEX in pattern:
+            raise InvalidValue("volume", pattern, "a system job needs the same ID on each agent")
 
 
 def _listed(value: object) -> object:
@@ -280,10 +269,12 @@ def _labels(value: object) -> dict[str, str]:
 
 
 def _replace_after(job: Mapping[str, Any], task: TaskSpec) -> float:
-    given = job.get("replace_after", "never" if task.volume or job["type"] == SYSTEM else "0s")
+    # If nothing can replace a task, giving it up would only lose its work.
+    is_irreplaceable = task.is_pinned or job["type"] == SYSTEM or job.get("rerun") is False
+    given = job.get("replace_after", "never" if is_irreplaceable else "0s")
     if given == "never":
         return math.inf
-    if task.volume:
+    if task.volumes:
         raise InvalidValue("replace_after", given, 'must be "never" with a volume')
     return job_fields.duration("replace_after", given)
 
@@ -294,7 +285,7 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
     def count(key: str, default: int, low: int = 0) -> int:
         return fields.integer(f"update.{key}", given.get(key, default), low, MAX_SERVICE_INSTANCES)
 
-    in_place = bool(task.rules.max_per or task.fixed_ports or task.volume or kind == SYSTEM)
+    in_place = bool(task.rules.max_per or task.fixed_ports or task.volumes or kind == SYSTEM)
     promote = fields.choice("update.promote", given.get("promote", "auto"), "auto", "manual")
     policy = UpdatePolicy(
         surge=count("surge", int(not in_place)),
@@ -306,7 +297,7 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
         deadline_s=job_fields.duration("update.deadline", given.get("deadline", "10m"), 1),
         rollback=fields.boolean("update.rollback", given.get("rollback", True)),
     )
-    if not policy.surge and not policy.unavailable:
+    if not (policy.surge or policy.unavailable or task.named_volumes):
         key, other = ("surge", "unavailable") if "surge" in given else ("unavailable", "surge")
         raise InvalidValue(f"update.{key}", 0, f"needs a positive update.{other}")
     if policy.manual and not policy.canary:
@@ -314,9 +305,13 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
     if policy.deadline_s <= policy.stable_s:
         reason = f"must be longer than update.stable_for ({given.get('stable_for', '10s')})"
         raise InvalidValue("update.deadline", given.get("deadline", "10m"), reason)
-    if task.volume or (kind == SYSTEM and task.fixed_ports):
+    if task.volumes or (kind == SYSTEM and task.fixed_ports):
         reason = (
-            f"must be 0, because two tasks cannot share a {'volume' if task.volume else 'port'}"
+            f"must be 0, because two tasks cannot share a {'volume' if task.volumes else 'port'}"
         )
         fields.refuse(given, filter(given.get, ("surge", "canary")), reason, "update.")
+    if task.named_volumes:
+        # The old task must stop before its successor opens the data. Releases up to 0.4.0 accepted
+        # a surge here, so `apply` warns of it instead of refusing the job.
+        return replace(policy, surge=0, unavailable=max(1, policy.unavailable))
     return policy

@@ -205,7 +205,7 @@ _PORT: Final = _table(
 _PROCESS: Final = {"command": _each(_text), "env": _entries(_text, dotted=False)}
 _JOB: Final = _table(
     {
-        **_all(_lower, "type containerizer compat_env"),
+        **_all(_lower, "type containerizer compat_env kill_mode"),
         **_all(_number, "instances gpus parallel retries max_failures priority"),
         **_all(_boolean, "paused preemptible pausable wait_for_dependents expand_variables rerun"),
         **_all(_duration, "kill_grace drain timeout delete_after"),

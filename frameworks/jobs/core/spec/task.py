@@ -15,7 +15,7 @@ from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
 from frameworks.jobs.core.spec.sidecars import Process, parse_processes
 from frameworks.jobs.core.spec.templates import Template, parse_templates
-from frameworks.jobs.core.spec.volume import Volume, parse_volume
+from frameworks.jobs.core.spec.volume import Volume, named_volumes, parse_volumes
 from mesos_py.base.ids import check_id
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
@@ -47,7 +47,9 @@ class TaskSpec:
     container: ContainerInfo | None
     files: Files | None
     bridged: bool
-    volume: Volume | None
+    volumes: tuple[Volume, ...]
+    # The named volumes that hold the state of a service. Marking one as a cache restarts nothing.
+    named_volumes: tuple[str, ...] = field(compare=False)
     secret_env: tuple[str, ...]
     secret_files: tuple[str, ...]
     has_registry_config: bool
@@ -82,6 +84,11 @@ class TaskSpec:
         if any(each.image for each in self.setup + self.sidecars):
             return Runtime.RUNC
         return required_runtime(self.container)
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether each instance must run on the agent that has its data."""
+        return bool(self.volumes or self.named_volumes)
 
     @property
     def starts_in_sandbox(self) -> bool:
@@ -126,7 +133,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         container=_container(job, network),
         files=parse_files(job),
         bridged=network not in ("host", "none"),
-        volume=parse_volume(job) if "volume" in job else None,
+        volumes=parse_volumes(job),
+        named_volumes=named_volumes(job) if job["type"] == "service" else (),
         secret_env=_secret_env(job.get("secret_env", []), env, ports),
         secret_files=tuple(
             task_path("secret_files", path, job)

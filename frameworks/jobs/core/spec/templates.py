@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from frameworks.jobs.core.spec.paths import task_path
+from frameworks.jobs.core.spec.volume import parse_volumes
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, shortened
@@ -118,9 +119,9 @@ def _file_path(job: Mapping[str, Any], where: str, value: object) -> str:
     path = PurePosixPath(task_path(where, value, job))
     if is_reserved_name(path.parts[0]):
         raise InvalidValue(where, value, "is reserved for the agent")
-    volume = job.get("volume")
-    mount = volume.get("path") if isinstance(volume, dict) and "image" not in job else None
-    if mount and path.is_relative_to(mount):
+    if "image" not in job and any(
+        v.path and path.is_relative_to(v.path) for v in parse_volumes(job)
+    ):
         reason = "can be inside the volume only with an image; copy it there in a set-up step"
         raise InvalidValue(where, value, reason)
     return str(path)

@@ -1,13 +1,16 @@
-"""The `volume` field of a job."""
+"""The `volume` field of a job, and the named volumes in its `mounts`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from functools import partial
+from itertools import combinations
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from frameworks.jobs.core.spec.paths import task_path
 from mesos_py.base.ids import check_id
+from mesos_py.builders import containers
 from mesos_py.config import fields
 from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidValue
@@ -16,6 +19,7 @@ from mesos_py.resources.scalars import to_milli
 INDEX: Final = "{index}"
 # The most volumes that the scheduler records for one owner.
 MAX_VOLUMES: Final = 2000
+_MAX_PER_TASK: Final = 8
 # Jobs that create volumes use this role instead of "*", because disk cannot be reserved for "*".
 DEFAULT_ROLE: Final = "volumes"
 
@@ -40,35 +44,55 @@ class Volume(NamedTuple):
         return self.pattern.replace(INDEX, str(index))
 
 
-def parse_volume(job: Mapping[str, Any]) -> Volume:
-    """Read the volume from a job's table."""
-    value = job["volume"]
+def parse_volumes(job: Mapping[str, Any]) -> tuple[Volume, ...]:
+    """Read the volume, or the list of volumes, from a job's table."""
+    if not isinstance(value := job.get("volume", []), list):
+        return (_volume("volume", value, job),)
+    found = fields.items("volume", value, _MAX_PER_TASK, partial(_volume, job=job))
+    for (_, earlier), (number, each) in combinations(enumerate(found), 2):
+        if each.pattern == earlier.pattern:
+            raise InvalidValue(f"volume[{number}].id", each.pattern, "is given twice")
+        outer, inner = sorted((PurePosixPath(earlier.path), PurePosixPath(each.path)))
+        if each.path and earlier.path and inner.is_relative_to(outer):
+            raise InvalidValue(f"volume[{number}].path", each.path, f"overlaps {earlier.path!r}")
+    return tuple(sorted(found))
+
+
+def named_volumes(job: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the named volumes in a job's valid `mounts`, except those marked as caches."""
+    mounts = (containers.volume(e) for e in job.get("mounts", ()) if not containers.is_cache(e))
+    return tuple(sorted({each.source.docker_volume.name for each in mounts} - {""}))
+
+
+def _volume(where: str, value: object, job: Mapping[str, Any]) -> Volume:
     given = fields.table(
-        "volume", {"id": value} if isinstance(value, str) else value, ("id", "path", "size")
+        where, {"id": value} if isinstance(value, str) else value, ("id", "path", "size")
     )
-    pattern = check_id("volume", fields.name("volume.id", given.get("id")))
+    pattern = check_id(where, fields.name(f"{where}.id", given.get("id")))
     if set("{}") & set(pattern.replace(INDEX, "")):
-        raise InvalidValue("volume", pattern, f"the only placeholder is {INDEX}")
-    path = task_path("volume.path", given["path"], job) if "path" in given else ""
+        raise InvalidValue(where, pattern, f"the only placeholder is {INDEX}")
+    path = task_path(f"{where}.path", given["path"], job) if "path" in given else ""
     if "size" not in given:
         return Volume(pattern, path)
     if not path:
-        raise InvalidValue("volume.path", None, 'is required with volume.size, as in path = "data"')
+        reason = 'is required with volume.size, as in path = "data"'
+        raise InvalidValue(f"{where}.path", None, reason)
     if job.get("role") == "*":
         reason = f'cannot have volumes; remove the field, or write role = "{DEFAULT_ROLE}"'
         raise InvalidValue("role", "*", reason)
-    return Volume(pattern, str(PurePosixPath(path)), _size_milli(given["size"], job))
+    size_milli = _size_milli(f"{where}.size", given["size"], job)
+    return Volume(pattern, str(PurePosixPath(path)), size_milli)
 
 
-def _size_milli(value: object, job: Mapping[str, Any]) -> int:
+def _size_milli(where: str, value: object, job: Mapping[str, Any]) -> int:
     if job.get("type") == "system":
         reason = "does not apply to a system job; use `mesos-py volume create` on each agent"
-        raise InvalidValue("volume.size", value, reason)
-    if (size_mb := resource_size.read_field("volume.size", value)) < 1:
-        raise InvalidValue("volume.size", value, "must be at least 1MB")
-    return to_milli("volume.size", size_mb)
+        raise InvalidValue(where, value, reason)
+    if (size_mb := resource_size.read_field(where, value)) < 1:
+        raise InvalidValue(where, value, "must be at least 1MB")
+    return to_milli(where, size_mb)
 
 
-def role_for(volume: Volume | None, role: str) -> str:
+def role_for(volumes: Iterable[Volume], role: str) -> str:
     """Return `role`, or DEFAULT_ROLE if the role is "*" and the job creates a volume."""
-    return DEFAULT_ROLE if role == "*" and volume is not None and volume.size_milli else role
+    return DEFAULT_ROLE if role == "*" and any(each.size_milli for each in volumes) else role

@@ -117,8 +117,8 @@ class Ledger:
         submission.stamp = self._changes = self._changes + 1
 
     def save(self, submission: Submission, index: int | None = None) -> None:
-        """Store a submission's own record, or the result of an index."""
-        record = submission if index is None else submission.results[index]
+        """Store a submission's own record, or store or delete the result of an index."""
+        record = submission if index is None else submission.results.get(index)
         self._journal.put(_key(submission.number, index), record)
         self.touch(submission)
 

@@ -229,6 +229,8 @@ class Attempt:
     note_cause: str = field(default="", metadata={"format": 6})
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
+    # Whether the task is a lost member of a gang that could not run again without its agent.
+    is_awaited: bool = field(default=False, init=False)
     rendering: Rendering | None = field(default=None, init=False)
     # Whether the task is lending its CPUs, the total length of its loans, and when that length
     # was reported. Reconciliation restores these fields.
@@ -509,6 +511,10 @@ class Job:
     runs: dict[int, Run] = field(default_factory=dict, init=False)
     attempts: dict[str, Attempt] = field(default_factory=dict, init=False)
     retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
+    # The lost attempts that the job takes back if they return unreplaced, and since when the job
+    # has waited for their statuses because an agent has returned.
+    abandoned: dict[str, Attempt] = field(default_factory=dict, init=False)
+    expecting_s: float = field(default=math.inf, init=False)
     update: Update | None = field(default=None, init=False)
     submission: Submission | None = field(default=None, init=False)
     # The instances that may start and the instances that must wait, as of the latest scheduling

@@ -33,6 +33,15 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         _store(s, job, attempt, status, state, _cause_of(status))
 
 
+def retract(s: State, run: Run, index: int) -> None:
+    """Undo the record of a lost attempt that has returned, so that it counts as no restart."""
+    if run.submission is not None and (result := run.submission.results.pop(index, None)):
+        if result.restarts:
+            result.restarts -= 1
+            run.submission.results[index] = result
+        s.ledger.save(run.submission, index)
+
+
 def record_verdict(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> None:
     """Store a gang's result, taken from the member whose exit decided the gang's outcome."""
     if run.submission is not None:

@@ -12,7 +12,7 @@ from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.ledger import Ledger
 from frameworks.jobs.core.state.lines import Lines
-from frameworks.jobs.core.state.records import Account, Job, Version
+from frameworks.jobs.core.state.records import Account, Attempt, Job, Version
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.shared_files import SharedFiles
@@ -99,6 +99,8 @@ class State:
         self.volumes = Locations(records)
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
+        # The job of each task in `Job.abandoned`, or None if the job no longer exists.
+        self.abandoned: dict[str, Job | None] = {}
         self.timers: Timers[tuple[str, str]] = Timers()
         in_turn = sorted(self.jobs.values(), key=_turn_after_restart)
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(in_turn)
@@ -119,6 +121,7 @@ class State:
         self._restore(records)
 
     def _restore(self, records: Mapping[str, bytes]) -> None:
+        by_id = {job.id: job for job in self.jobs.values()}
         for key in sorted(records):
             if key.startswith(store.FRAMEWORK):
                 framework_id, values = key.removeprefix(store.FRAMEWORK), json.loads(records[key])
@@ -127,6 +130,10 @@ class State:
             elif key.startswith(store.STALE):
                 framework_id, task_id = key.removeprefix(store.STALE).split("/")
                 self.frameworks[framework_id].stale[task_id] = json.loads(records[key])
+                if saved := records.get(store.ABANDONED + task_id):
+                    owner = self.abandoned[task_id] = by_id.get(task_id.split(".")[-4])
+                    if owner is not None:
+                        owner.abandoned[task_id] = Attempt(**json.loads(saved))
         for job in self.jobs.values():
             for attempt in job.attempts.values():
                 self.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
@@ -262,6 +269,10 @@ class State:
         """
         if agent_id is None:
             del framework.stale[task_id]
+            if task_id in self.abandoned:
+                self.journal.put(store.ABANDONED + task_id, None)
+                if (job := self.abandoned.pop(task_id)) is not None:
+                    del job.abandoned[task_id]
         else:
             framework.stale[task_id] = agent_id
         self.journal.put(f"{store.STALE}{framework.id}/{task_id}", agent_id)

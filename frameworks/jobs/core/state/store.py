@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from frameworks.jobs.core.state.submission import Submission
+from mesos_py.builders.containers import is_cache
 from mesos_py.errors import InvalidValue
 
 FORMAT: Final = 7
@@ -30,6 +31,8 @@ FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
 STALE: Final = "jobs/stale/"
+# Older releases ignore these keys, and kill such a task if it returns.
+ABANDONED: Final = "jobs/abandoned/"
 UPLOAD: Final = "jobs/upload/"
 SUBMISSIONS: Final = "jobs/submissions/"
 SHARED_FILE: Final = f"{SUBMISSIONS}file/"
@@ -88,7 +91,7 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
-    # Older formats need no conversion, because formats 2 to 6 only added fields.
+    # Older formats need no conversion, because formats 2 to 7 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
@@ -149,6 +152,9 @@ def _format_of(record: object) -> int:
             used += [_JOB_FILE_FORMATS.get(name, 0) for name in (key, *inner)]
         if _has_newer_container(record):
             used.append(5)
+        has_cache = any(map(is_cache, record.document.get("mounts", ())))
+        if has_cache or isinstance(record.document.get("volume"), list):
+            used.append(7)
     return max([_LOWEST_WRITTEN_FORMAT, *used])
 
 

@@ -24,6 +24,8 @@ class Location:
         job, job_id, task_id: The job and task that last used the volume.
         size_mb: The volume's size, or 0 if no job has declared the volume.
         label: The label that selects the volume's reservation, if a job made that reservation.
+            For named volumes (see `placement.homes`), their names, separated by commas.
+        shares_host: Whether another agent had the same host name.
         used: Whether the volume may hold data. If not, it is safe to create the volume again.
         is_first_claim: Whether only the launch of `task_id` can have created the volume.
     """
@@ -39,6 +41,7 @@ class Location:
     size_mb: float = 0.0
     label: str = ""
     used: bool = False
+    shares_host: bool = field(default=False, metadata={"format": 7})
     is_first_claim: bool = field(default=False, init=False)
 
     @property
@@ -46,6 +49,11 @@ class Location:
         """The registry key, which is a hash because principals can contain any character."""
         identity = store.encode([self.owner, self.role, self.id])
         return VOLUME + hashlib.sha256(identity).hexdigest()[:32]
+
+    @property
+    def names(self) -> list[str]:
+        """The named volumes that the record stands for, or [] for a persistent volume."""
+        return self.label.split(",") if "/" in self.id else []
 
     def serves(self, role: str) -> bool:
         """Return whether tasks in a role can use the volume."""

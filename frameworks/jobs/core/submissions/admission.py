@@ -50,7 +50,7 @@ def _is_committing(s: State, job: Job) -> bool:
 def _shape(job: Job, want: Want) -> Hashable:
     """Return a queue key, which is equal for jobs with the same scheduling requirements."""
     spec, task = want.version.spec, want.version.spec.task
-    if task.volume or task.rules.max_per:
+    if task.volumes or task.rules.max_per:
         # This job may be blocked by its own tasks or volume while similar jobs could start, so give
         # the job its own queue.
         return job.id

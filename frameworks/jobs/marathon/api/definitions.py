@@ -170,9 +170,9 @@ def _container_and_ports(document: Json, task: TaskSpec) -> Json:
         for each in task.ports
     ]
     container = _docker(task) if "image" in document else None
-    if task.compat_env == "marathon" and task.volume and task.volume.size_mb:
+    if task.compat_env == "marathon" and len(task.volumes) == 1 and task.volumes[0].size_mb:
         container = container or {"type": "MESOS", "volumes": []}
-        container["volumes"] += volumes.entries_of(task.volume)
+        container["volumes"] += volumes.entries_of(task.volumes[0])
     if task.bridged:
         container = (container or {"type": "MESOS"}) | {"portMappings": ports}
         return {"container": container, "networks": [{"mode": "container/bridge"}]}

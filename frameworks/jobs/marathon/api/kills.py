@@ -54,7 +54,7 @@ def kill_given(call: Call) -> Response:
 
 
 def _kill(call: Call, victims: _Victims, *, single: bool = False) -> Response:
-    if call.flag("wipe") and any(job.spec.task.volume for job in victims):
+    if call.flag("wipe") and any(job.spec.task.volumes for job in victims):
         raise InvalidValue("wipe", True, "volumes are not deleted through this API")
     if call.flag("scale"):
         return _kill_and_scale(call, victims)

@@ -59,9 +59,13 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
 
 def _keep_volume(job: Job, document: Json, report: Report) -> None:
     """Preserve the job's volume ID, which Marathon cannot express, so the app keeps its data."""
-    if (volume := job.spec.task.volume) is None:
+    if not job.spec.task.volumes:
         return
-    if "volume" not in document:
+    volume, *others = job.spec.task.volumes
+    if others and not isinstance(document.get("volume"), list):
+        reason = "the job has several volumes; change it with `mesos-py job apply`"
+        report.fail("container.volumes", others[0].path, reason)
+    elif "volume" not in document:
         reason = "a persistent volume cannot be removed from an app; delete the app first"
         report.fail("container.volumes", volume.path, reason)
     elif isinstance(document["volume"], dict):

@@ -77,7 +77,8 @@ def split(app: Json, report: Report) -> tuple[Json, list[Json]]:
     if not own:
         return {}, mounts
     for each in own[1:]:
-        report.refuse(_WHERE, each["containerPath"], "a job has only one persistent volume")
+        reason = "an app has only one persistent volume; a job file can list several"
+        report.refuse(_WHERE, each["containerPath"], reason)
     path = name = posixpath.normpath(own[0]["containerPath"])
     for each in list(mounts) if "docker" in container else ():
         if not f"{(source := posixpath.normpath(each['hostPath']))}/".startswith(f"{name}/"):

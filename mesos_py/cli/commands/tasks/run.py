@@ -236,8 +236,14 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Maximum number of retries for each failed or lost instance, or with --together for the "
+    help="Maximum number of retries for each failed instance, or with --together for the "
     "whole gang, on other agents if possible.",
+)
+@click.option(
+    "--rerun/--no-rerun",
+    default=None,
+    help="Whether an instance runs again after a preemption, a drain or the loss of its agent.  "
+    "[default: rerun]",
 )
 @click.option(
     "--retry-delay",

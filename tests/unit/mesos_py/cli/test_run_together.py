@@ -152,9 +152,9 @@ def test_retry_waits_for_all_members_and_changes_the_attempt_port_and_agent():
     assert run.start() == "bb"
     assert run.values("MESOS_PY_ATTEMPT") == ["1", "1"]
     assert run.values("MESOS_PY_LEADER_PORT") == ["2", "2"]
-    run.update(0, LOST)
+    run.update(0, FAILED)
     run.update(1, KILLED)
-    assert (run.job.done, run.job.exit_code) == (True, 4)
+    assert (run.job.done, run.job.exit_code) == (True, 9)
 
 
 @pytest.mark.parametrize(

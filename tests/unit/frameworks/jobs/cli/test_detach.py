@@ -57,7 +57,6 @@ def test_scheduling_options_become_job_fields(submit):
     wanted = {"instances": 3, "retries": 2, "timeout": "1m", "require": {"hostname": r"a\.b|c"}}
     wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
     assert wanted.items() <= submit(line).document.items()
-    assert submit("true").document["replace_after"] == "never"
 
 
 @pytest.mark.parametrize(

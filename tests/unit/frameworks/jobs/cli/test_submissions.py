@@ -131,7 +131,7 @@ def test_detached_run_is_a_submission(cli, submit):
     assert wanted.items() <= JobClient().export(row["job"]).items()
 
 
-@pytest.mark.parametrize("option", ["--after=1", "--max-failures=1", "--no-rerun"])
+@pytest.mark.parametrize("option", ["--after=1", "--max-failures=1", "--preemption-signal=INT"])
 def test_attached_run_refuses_the_options_of_submissions(cli, option):
     assert f"{option.partition('=')[0]} requires --detach" in cli("run", option, "true").err
 

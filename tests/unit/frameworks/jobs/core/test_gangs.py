@@ -164,7 +164,7 @@ def test_gang_over_its_quota_starts_no_member_and_counts_no_attempt():
 
 
 def test_lost_member_fails_a_gang_that_must_not_run_twice():
-    world, first = started(replace_after="never")
+    world, first = started(rerun=False, replace_after="0s")
     first[1].host.partition()
 
     world.until(lambda: world.runs()[0]["state"] == "failed")

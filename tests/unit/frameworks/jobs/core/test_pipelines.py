@@ -336,3 +336,28 @@ def test_pipeline_that_release_0_3_0_left_a_night_behind_catches_up():
 
     assert world.dates("join") == ["01T03:00", "02T03:00"]
     assert world.shell.records["jobs/format"] == b"3"
+
+
+@pytest.mark.parametrize("is_scheduled", [True, False])
+@pytest.mark.parametrize(
+    "before",
+    [None, {"paused": True}, {"after": ["export", "never"]}, {"after": ["never"]}, "stopped"],
+)
+def test_apply_starts_a_step_on_old_results_only_if_its_dry_run_says_so(before, is_scheduled):
+    export = nightly("export") if is_scheduled else batch("export", "run_s=30")
+    world, mail = Nights(export, batch("never", paused=True)), batch("mail", after=["export"])
+    if before:
+        world.apply(mail if before == "stopped" else mail | before)
+    if before == "stopped":
+        world.post("mail", "stop")
+    world.leap_to("01T03:00")
+
+    planned, applied = world.apply(mail, dry_run=True), world.apply(mail)
+    world.run_for(60)
+
+    assert planned["run"] == applied["run"] == (None if is_scheduled else 1)
+    assert len(world.launches("mail")) == (not is_scheduled)
+    if is_scheduled:
+        assert "next results" in planned["warnings"][0]
+        world.leap_to("02T03:00")
+        assert world.dates("mail") == ["02T02:00"]

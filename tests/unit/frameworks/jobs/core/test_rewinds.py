@@ -318,7 +318,7 @@ def test_held_run_ends_with_an_unknown_result_when_the_next_run_is_due(world, co
 
 @pytest.mark.parametrize("fields", [{}, {"instances": 2, "gang": True}])
 def test_lost_result_of_an_index_that_is_never_replaced_is_reported(world, fields):
-    world.apply(batch(command="run_s=60", replace_after="never", **fields))
+    world.apply(batch(command="run_s=60", rerun=False, **fields))
     backup = world.snapshot()
     world.finish_run()
 

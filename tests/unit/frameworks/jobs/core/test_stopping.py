@@ -130,3 +130,15 @@ def test_job_with_a_preemption_signal_waits_for_an_agent_that_supports_it():
     world.run_for(5)
 
     assert "preemption_signal" in world.wait_reason("work")
+
+
+def test_kill_mode_reaches_the_task_and_changing_it_restarts_nothing():
+    world = World(1)
+    world.apply(batch(command="forever", kill_mode="Main"))
+    world.run_for(1)
+
+    assert world.alive()[0].info.kill_policy.stop.mode == "main"
+    change = world.apply(batch(command="forever", kill_mode="all"))
+    assert (change["restarts"], change["warnings"][0].partition(":")[0]) == (0, "kill_mode")
+    with pytest.raises(InvalidValue, match=r"kill_mode.*mixed"):
+        world.apply(batch(kill_mode="mixed"))

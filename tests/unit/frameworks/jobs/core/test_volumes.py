@@ -286,3 +286,36 @@ def test_service_behind_batch_work_of_the_default_role_gets_advice_that_works(re
         world.set_role("volumes", guarantees={"cpus": 1, "mem": 1024})
     world.until(lambda: world.alive("db"))
     assert (advice in str(world.apply(service())["warnings"])) == (remedy == "role")
+
+
+def test_further_volumes_are_created_on_the_agent_of_the_first():
+    world, host = deployed()
+    world.add_host(16)
+    more = [volume("50MB", id=f"{name}-{{index}}", path=name) for name in "abcdefg"]
+
+    assert world.deploy(service("db", volume=[*more, volume("200MB")])) == "complete"
+
+    expected = [(host.name, f"{name}-0", 50) for name in "abcdefg"]
+    assert copies(world) == sorted([*expected, (host.name, "db-0", 200)])
+    assert world.apply(service("db", volume=[volume("200MB"), *more]))["restarts"] == 0
+    [warning] = world.apply(service("db", volume=more))["warnings"]
+    assert "'db-0'" in warning
+
+
+def test_no_volume_is_created_unless_all_fit_on_one_agent():
+    world = World()
+    world.apply(service("db", volume=[volume("600MB"), volume("600MB", id="wal", path="wal")]))
+    world.run_for(10)
+
+    assert copies(world) == []
+    assert "1200 MB of disk" in world.wait_reason("db")
+
+
+@pytest.mark.parametrize(
+    ("second", "field"),
+    [({"path": "b"}, "id"), ({"id": "b", "path": "data/b"}, "path"), ({"size": "x"}, "size")],
+)
+def test_invalid_volume_in_a_list_is_named_by_its_position(second, field):
+    with pytest.raises(InvalidValue) as raised:
+        World(0).apply(service(volume=[volume(), volume(**second)]))
+    assert raised.value.field == f"volume[1].{field}"

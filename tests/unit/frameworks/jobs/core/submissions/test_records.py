@@ -70,7 +70,7 @@ def test_record_says_how_an_index_ended_after_its_job_is_deleted(world, gang, fi
 @pytest.mark.parametrize("rerun", [True, False])
 @pytest.mark.parametrize("fault", ["preempted", "partition", "reboot"])
 def test_interrupted_index_runs_again_or_ends_with_the_cause(world, fault, rerun, gang):
-    number = world.submit("run_s=200", cpus=2, rerun=rerun, gang=gang)
+    number = world.submit("run_s=200", cpus=2, rerun=rerun, gang=gang, replace_after="0s")
     world.run_for(3)
     if fault == "preempted":
         world.submit("run_s=100", cpus=2, instances=2, priority=5)
