@@ -336,7 +336,11 @@ class State:
                 spare = max(0, self.free(without)[host][0]) if lent else 0
                 free[host] = sizes.minus(free[host], sizes.plus(booked, (spare, 0, 0)))
         counts, by_rack = Counter(), in_one_rack or work.job.same == "require"
-        for host in self.open_hosts(work):
+        hosts = self.open_hosts(work)
+        if lent and self.guarantees:
+            # A loan on one agent does not open the CPUs that a guarantee keeps free on another.
+            hosts = hosts & {task.host for task in lent}
+        for host in hosts:
             if not by_rack or self.rack(host):
                 counts[by_rack and self.rack(host)] += sizes.fitting(free[host], work.size)
         count = max(counts.values(), default=0)

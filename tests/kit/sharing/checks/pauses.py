@@ -61,7 +61,8 @@ class PausesAreJustified(Check):
             if each.is_short and (each.wanted > len(each.tasks) or self._new_tasks(each))
         ]
         causes = (self._cause(each, unit) for each in short if hosts & state.open_hosts(each))
-        cause = next(filter(None, causes), "")
+        # `_judge` may still reject a share as the cause, so prefer any other cause.
+        cause = min(filter(None, causes), key="share".__eq__, default="")
         share = self.shares.low(work.owner)[0]
         self.cluster.after(_HANDOVER_S, partial(self._judge, unit, cause, share, short))
 
