@@ -15,19 +15,8 @@ pytestmark = pytest.mark.long
 KNOWN_FAILURES = [
     (
         "pause-is-used",
-        "a task is paused for short work that then starts no task",
-        (504120, 504553, 505797, 505886),
-    ),
-    ("pause-has-cause", "a task is paused for work that has no right to it", (505477, 505593)),
-    (
-        "short-work-starts",
-        "under a plan, short work waits for a preemption although it could pause a task",
-        (502717, 695990),
-    ),
-    (
-        "short-work-starts",
-        "short work waits behind another role's guarantee although it could pause a task",
-        (504980,),
+        "a loan is withdrawn at once, because other work preempts the lender",
+        (501459,),
     ),
     (
         "short-work-starts",

@@ -334,6 +334,12 @@ SEEDS = {
     "short-work-waits-for-the-victims-of-a-gang": 504703,
     "pause-for-headroom-ends-once-a-gang-has-idle-cpus": 500820,
     "service-that-leaves-for-maintenance-displaces-own-cheap-work": 502266,
+    **{f"loan-is-used-{seed}": seed for seed in (504120, 504553, 505797, 505886)},
+    **{f"loan-has-a-cause-{seed}": seed for seed in (505477, 505593)},
+    **{f"no-loan-under-a-plan-{seed}": seed for seed in (502717, 695990)},
+    "loan-does-not-open-a-guarantee-on-another-agent": 504980,
+    "new-lender-is-not-used-up-by-an-earlier-borrower": 500150,
+    "small-lender-is-released-once-a-gang-lends": 500053,
 }
 
 
