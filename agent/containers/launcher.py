@@ -95,6 +95,11 @@ class Launcher:
         return len(self._containers.tracked)
 
     @property
+    def supports_kill_mode(self) -> bool:
+        """False while the warden of an older release, which ignores the mode, keeps running."""
+        return self._warden.version >= protocol.KILL_MODE_SINCE
+
+    @property
     def isolator_runner(self) -> IsolatorRunner:
         """The isolators, which a new agent can create only once it has its ID."""
         return self._containers.isolator_runner

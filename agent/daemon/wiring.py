@@ -143,7 +143,7 @@ async def wire(
         launcher.images.link_sockets(executor_server.endpoint)
     if docker is not None and recovered.agent_id:
         docker.recover(recovered.agent_id, docker_saved)
-    await _thaw(core, docker)
+    await _finish_upgrade(core, launcher, docker)
     shell.accept_executors()
     http.executors.open(executors)
 
@@ -262,7 +262,12 @@ def _router(base: Foundation, launcher: Launcher, docker: DockerLauncher | None)
     return Router(launcher, docker, credentials.add_to)
 
 
-async def _thaw(core: AgentCore, docker: DockerLauncher | None) -> None:
+async def _finish_upgrade(
+    core: AgentCore, launcher: Launcher, docker: DockerLauncher | None
+) -> None:
+    """Deal with the warden and the frozen tasks that an older release may have left."""
+    if not launcher.supports_kill_mode:
+        core.state.info.task_features.remove("kill_mode")
     for executor in [task.executor for task in core.state.tasks.values() if task.loans]:
         if docker is not None and executor.container_id in docker:
             docker.thaw(executor.container_id)

@@ -48,8 +48,8 @@ _USAGE_FIELDS: Final = (
     *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
     *("paused_hours", "paused_cpu_hours"),
 )
-# The protobuf tag of `Task.pause`. If a row's `details` lacks these bytes, the task was never
-# paused, so the row does not have to be parsed.
+# The protobuf tag of `Task.pause`. If a row's `details` lacks these bytes, the task never lent
+# its CPUs, so the row does not have to be parsed.
 _PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
@@ -168,7 +168,7 @@ def _lost_work(details: bytes) -> bool:
 
 
 def _paused_part(details: bytes, length_s: float) -> float:
-    """Return the fraction of its lifetime, `length_s`, that a task spent paused."""
+    """Return the fraction of its lifetime, `length_s`, that a task spent lending its CPUs."""
     paused_s = pb.Task.FromString(details).pause.total_seconds
     return min(paused_s / length_s, 1.0) if paused_s > 0 and length_s > 0 else 0.0
 

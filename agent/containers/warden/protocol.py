@@ -51,6 +51,8 @@ RELAY_SINCE: Final = 3
 STDIN_SINCE: Final = 4
 # The first protocol version with the "stop" message, which signals a program before its children.
 STOPS_SINCE: Final = 6
+# The first protocol version whose "stop" message has a kill mode.
+KILL_MODE_SINCE: Final = 7
 # The error for launches that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden

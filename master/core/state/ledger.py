@@ -187,7 +187,7 @@ class Ledger:
         return sum(self._loans.get(agent_id, {}).values())
 
     def overdrawn(self, agent_id: str) -> int:
-        """Return an agent's CPU overcommitment from resumed tasks, in thousandths of CPUs."""
+        """Return an agent's CPU overcommitment from ended loans, in thousandths of CPUs."""
         row = self._rows.get(agent_id)
         return row.overdrawn if row is not None else 0
 
