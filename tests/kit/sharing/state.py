@@ -338,8 +338,10 @@ class State:
         counts, by_rack = Counter(), in_one_rack or work.job.same == "require"
         hosts = self.open_hosts(work)
         if lent and self.guarantees:
-            # A loan on one agent does not open the CPUs that a guarantee keeps free on another.
-            hosts = hosts & {task.host for task in lent}
+            # A borrower first takes its agent's free CPUs, which must not be kept for a guarantee.
+            unlent = {host: size[0] for host, size in self.free(without).items()}
+            spare = max(0, sum(unlent.values()) - self._idle_guarantees(work, without)[0])
+            hosts = hosts & {task.host for task in lent if unlent[task.host] <= spare}
         for host in hosts:
             if not by_rack or self.rack(host):
                 counts[by_rack and self.rack(host)] += sizes.fitting(free[host], work.size)
