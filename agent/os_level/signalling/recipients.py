@@ -31,7 +31,18 @@ from agent.os_level.stopping import Process, ProcessTable
 # Launchers are recognized by their arguments. These common ones are also known by name, because
 # their arguments no longer match once a script has replaced itself with `exec`.
 _WRAPPERS: Final = frozenset(
-    {b"flock", b"runuser", b"su", b"time", b"timeout", b"micromamba", b"sudo", b"tini", b"uv"}
+    {
+        b"flock",
+        b"runuser",
+        b"su",
+        b"time",
+        b"timeout",
+        b"micromamba",
+        b"sudo",
+        b"tini",
+        b"uv",
+        b"script",
+    }
 )
 # Programs that run a series of commands. They forward only some signals, and often only to an
 # intermediate shell, so their commands are signalled directly.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from itertools import dropwhile, islice
+from signal import SIGTERM
 from typing import Final
 
 from agent.os_level.signalling.process_facts import (
@@ -60,6 +61,10 @@ def runs_its_arguments(table: ProcessTable, process: Process, children: list[Pro
     For example, `conda run -n ml python train.py` has `python train.py` below its only child.
     """
     own = _command(process)
+    if own and b" " in read(process, "cmdline").split(b"\0")[-2:][0] and catches(process, SIGTERM):
+        # A program with a handler may get a helper's command as one option, in quotes. If the
+        # process is a launcher after all, it shows that by forwarding the signal.
+        return False
 
     def is_named(other: Process) -> bool:
         command = _command(other)

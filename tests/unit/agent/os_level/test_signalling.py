@@ -363,3 +363,15 @@ def test_notice_is_not_sent_if_no_process_handles_it(task, script):
     task.start("bash", "-c", f"echo ready > log; {script}")
 
     assert not notify_if_handled(task.target, signal.SIGUSR1)
+
+
+def test_program_that_gets_a_helpers_command_as_an_option_is_signalled_first(task):
+    (task.directory / "serve").write_text(
+        "import os, signal, subprocess, sys\n"
+        "signal.signal(15, lambda *_: os._exit(0))\n"
+        "subprocess.run(sys.argv[-1], shell=True)"
+    )
+    task.start(sys.executable, "-S", "serve", "--helper", "./program --port 1; exit")
+
+    assert task.stop() == stopped()
+    assert task.reports[0].startswith("SIGTERM went to python")
