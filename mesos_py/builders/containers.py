@@ -163,7 +163,8 @@ def volume(text: str) -> Volume:
         raise InvalidValue(
             "volumes",
             text,
-            "must be SOURCE:TARGET, optionally followed by :ro or :rw" + ", or :cache" * is_named,
+            "must be SOURCE:TARGET, optionally followed by :ro or :rw"
+            + ", :cache or :ro,cache" * is_named,
         )
     found = Volume(container_path=target, mode=Volume.RO if mode == "ro" else Volume.RW)
     if is_named:

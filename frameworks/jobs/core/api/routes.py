@@ -184,6 +184,10 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
         warnings += ["the job is stopped, and applying it starts it again"] * job.stopped
         run = max(job.runs, default=0) + 1 if changes.starts_run(s, job, version) else None
+        others = access.visible_jobs(s, caller) if run else ()
+        steps = (e for e in others if e.type == job.type and not (e.stopped or e.spec.paused))
+        if names := [repr(each.name) for each in steps if job.name in each.current.parents]:
+            warnings.append(f"if run {run} succeeds, it can start job {', '.join(names)}")
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
         return reply | details | unplaced._asdict() | {"user": version.user}

@@ -124,6 +124,10 @@ def forget(s: State, caller: Caller, body: Mapping[str, Any]) -> dict[str, Any]:
             if attempt.lost_s:
                 advice = f"delete the job or use `mesos-py gone {agent_name(each.host)}`"
             raise Conflict(f"volume {volume_id!r} is in use by job {each.job!r}; {advice} first")
+    # The record of a deleted service with the same named volume would keep the instance there.
+    copies = {(each.owner, each.agent_id, name) for each in found for name in each.names}
+    unused = (each for each in s.volumes if each not in found and not volumes.job_of(s, each))
+    found += [e for e in unused if any((e.owner, e.agent_id, name) in copies for name in e.names)]
     for each in found:
         s.volumes.erase(s.journal, each)
         s.journal.seal()

@@ -12,6 +12,8 @@ from typing import Final
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.clock import Now
+from mesos_py.model.loans import BORROWER_SLOWDOWN
+from mesos_py.model.task_units import is_short
 from mesos_py.scheduler.retry import RetryPolicy
 
 # Smaller jumps are ignored: the wall and monotonic clocks are not read at the same instant, and NTP
@@ -56,8 +58,13 @@ def limit_stored_times(s: State) -> None:
     latest_s = s.now.wall_s + _MIN_JUMP_S
     for job in s.jobs.values():
         for attempt in job.attempts.values():
-            end_s = latest_s + (job.versions.get(attempt.version, job.current).spec.timeout_s or 0)
-            if attempt.lost_s > latest_s or (attempt.deadline_s or 0) > end_s:
+            spec = job.versions.get(attempt.version, job.current).spec
+            end_s = latest_s + (spec.timeout_s or 0)
+            # A task on borrowed CPUs rightly has a later deadline.
+            extra_s = (
+                (spec.hard_limit_s or 0) * (BORROWER_SLOWDOWN - 1) * is_short(spec.hard_limit_s)
+            )
+            if attempt.lost_s > latest_s or (attempt.deadline_s or 0) > end_s + extra_s:
                 attempt.lost_s = min(attempt.lost_s, latest_s)
                 attempt.deadline_s = attempt.deadline_s and min(attempt.deadline_s, end_s)
                 s.save(job, attempt)

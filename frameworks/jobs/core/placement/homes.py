@@ -25,14 +25,29 @@ class Homes:
 
     def find(self, index: int) -> volumes.Site:
         """Return where an instance must run, or NEW if it has no data yet."""
-        own = _own(self._s, self._version, index)
-        if own is not None and _is_binding(self._s, own):
-            return self._site(own)
+        own, names = _own(self._s, self._version, index), set(self._version.spec.task.named_volumes)
         if own is None and self._s.volumes.counts[self._version.owner] >= MAX_VOLUMES:
             return volumes.TOO_MANY
-        # A renamed service, or another service with the same volume, goes to the existing data.
-        shared = (each for each in self._shared if each.id.endswith(f"/{index}"))
-        return volumes.common_site(list(map(self._site, shared)))
+        bound = [own] if own is not None and _is_binding(self._s, own) else []
+        found = [each for each in bound if names.intersection(each.names)]
+        # A volume that is new to this instance may have data from another service of the owner.
+        if new := names.difference(*(each.names for each in found)):
+            shared = (each for each in self._shared if each.id.endswith(f"/{index}"))
+            found += [each for each in shared if new.intersection(each.names)]
+        sites = list(map(self._site, found or bound))
+        return volumes.common_site(sites) if sites else self._last_site(index)
+
+    def _last_site(self, index: int) -> volumes.Site:
+        """Return where an instance without a record last ran, if that agent can still take it.
+
+        There is no record if the volume used to be a cache, or if 0.4.0 stopped the service.
+        """
+        job, room = self._s.jobs.get(self._version.spec.name), self._room
+        ended = (each for each in reversed(job.ended if job else []) if each["index"] == index)
+        agent = room.view.agents.get(next((each["agent_id"] for each in ended), ""))
+        if agent is None or agent.inactive or room.exclusion(self._version.spec.task, agent):
+            return volumes.NEW
+        return volumes.Site(agent)
 
     @cached_property
     def _shared(self) -> list[Location]:

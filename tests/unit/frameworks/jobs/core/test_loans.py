@@ -135,5 +135,7 @@ def test_job_on_borrowed_cpus_may_run_a_quarter_longer_than_its_timeout():
     world.run_for(600)
 
     world.apply(batch("short", "run_s=124", timeout="100s", user="bob"))
+    world.run_for(5)
+    world.fail_over()
 
     assert world.finish_run("short")["state"] == "succeeded"

@@ -105,3 +105,34 @@ def test_apply_warns_of_a_mount_that_may_lose_data(job, expected, dry_run):
 def test_only_a_named_volume_can_be_a_cache(mount):
     with pytest.raises(InvalidValue, match="mounts"):
         parse_job(wiki(mount=mount))
+
+
+def test_service_that_switches_to_another_services_volume_goes_to_that_data(world):
+    world.deploy(wiki(name="other", mount="volume:own:/pages"))
+    assert world.alive("other")[0].host.name == "h3"
+
+    world.deploy(wiki(name="other"))
+
+    assert world.alive("other")[0].host is world.alive("web")[0].host
+
+
+def test_service_stays_where_it_ran_when_its_cache_becomes_state():
+    world = World()
+    world.deploy(wiki(mount="volume:pages:/pages:cache"))
+    world.add_host(16)
+
+    world.deploy(wiki("v2"))
+
+    assert len({each.host for each in world.launches()}) == 1
+
+
+def test_forgetting_a_volume_also_drops_the_record_of_its_deleted_service(world):
+    world.delete("web")
+    world.until(lambda: not world.names())
+    world.deploy(wiki(name="renamed"))
+    world.drain(world.alive()[0].host)
+    world.run_for(30)
+
+    world.request("POST", "/volumes:forget", {"id": "renamed/0"})
+
+    world.until(world.alive)

@@ -361,3 +361,12 @@ def test_apply_starts_a_step_on_old_results_only_if_its_dry_run_says_so(before, 
         assert "next results" in planned["warnings"][0]
         world.leap_to("02T03:00")
         assert world.dates("mail") == ["02T02:00"]
+
+
+def test_dry_run_names_the_steps_that_its_run_would_start():
+    world = Nights(batch("export"), batch("mail", after=["export"]))
+    world.run_for(30)
+
+    planned = world.apply(batch("export", "run_s=6"), dry_run=True)
+
+    assert planned["warnings"] == ["if run 2 succeeds, it can start job 'mail'"]
