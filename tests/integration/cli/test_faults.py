@@ -76,7 +76,7 @@ def test_run_survives_a_master_restart_without_losing_output(cluster, tmp_path):
 
 def test_run_exits_4_when_its_task_is_lost_with_the_agent(hasty):
     agent = hasty.start_agent()
-    run = start(hasty, "run", "echo one; sleep 600")
+    run = start(hasty, "run", "--no-rerun", "echo one; sleep 600")
     assert first_line(run) == b"one\n"
     agent.kill()
     _, err = run.communicate(timeout=LIMIT_S)

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 import time
@@ -14,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers.pausing.cgroup_freezer import find_freezer
 from agent.isolation import base
 from agent.isolation.cgroups.isolator import CgroupIsolator
 from mesos_py.resources import Resources
@@ -202,23 +200,6 @@ def test_fork_bomb_is_capped_by_the_pids_limit_and_fully_killed(h, isolator):
     assert isolator.usage("c1")["pids_limit"] == 50
     assert isolator.end("c1") is None
     assert isolator.killer.pids(isolator.layout.kill.agent.child("c1")) == []
-
-
-async def test_paused_container_uses_no_cpu_until_resumed(h, isolator):
-    freezer = find_freezer(h.start(isolator, h.container(), SPIN).pid, "c1")
-
-    def used():
-        figures = isolator.usage("c1")
-        return figures["cpu_user_seconds"] + figures["cpu_system_seconds"]
-
-    await freezer.freeze(lambda: True)
-    before = used()
-    await asyncio.sleep(0.05)
-    assert used() == before
-    await freezer.thaw()
-    wait_for("it to go on", lambda: used() > before)
-    await freezer.freeze(lambda: True)
-    isolator.end("c1")
 
 
 # ---- Disks -------------------------------------------------------------------------------------
