@@ -375,3 +375,25 @@ def test_program_that_gets_a_helpers_command_as_an_option_is_signalled_first(tas
 
     assert task.stop() == stopped()
     assert task.reports[0].startswith("SIGTERM went to python")
+
+
+@pytest.mark.xfail(reason="the command line looks like that of a launcher", raises=AssertionError)
+def test_program_whose_last_argument_is_its_helper_is_signalled_first(task):
+    (task.directory / "serve").write_text(
+        "import os, signal, subprocess, sys\n"
+        "signal.signal(15, lambda *_: os._exit(0))\n"
+        "subprocess.run(sys.argv[-1])"
+    )
+    task.start(sys.executable, "-S", "serve", "--helper", "./program")
+
+    task.stop()
+
+    assert task.reports[0].startswith("SIGTERM went to python")
+
+
+@pytest.mark.xfail(reason="subprocess.run kills its child on an exception", raises=AssertionError)
+def test_program_saves_below_a_python_driver_that_exits_in_its_handler(task):
+    driver = "import signal, subprocess, sys; signal.signal(15, lambda *_: sys.exit())"
+    task.start(sys.executable, "-S", "-c", f"{driver}; subprocess.run('./program')")
+
+    assert "saved" in task.stop()

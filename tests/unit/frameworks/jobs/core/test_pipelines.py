@@ -370,3 +370,15 @@ def test_dry_run_names_the_steps_that_its_run_would_start():
     planned = world.apply(batch("export", "run_s=6"), dry_run=True)
 
     assert planned["warnings"] == ["if run 2 succeeds, it can start job 'mail'"]
+
+
+@pytest.mark.xfail(reason="a dry run checks each job alone", raises=AssertionError)
+def test_dry_run_of_a_step_allows_for_a_change_of_its_parent_in_the_same_file():
+    world = Nights(nightly("export"))
+    world.leap_to("01T03:00")
+    once = {key: value for key, value in nightly("export").items() if key != "schedule"}
+    jobs = once, batch("mail", after=["export"])
+
+    planned = [world.apply(job, dry_run=True)["run"] for job in jobs]
+
+    assert [world.apply(job)["run"] for job in jobs][1] == planned[1]
