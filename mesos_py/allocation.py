@@ -111,6 +111,9 @@ class Need:
         surge: Whether the tasks replace instances of a service that still run.
         same: An attribute for which all agents of a gang must have the same value, or "".
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
+        interactive: Whether the tasks start before the user's waiting batch work of equal priority.
+        queued_s: The monotonic time that orders the tasks among the user's own waiting work, or
+            None to use the time at which they began to wait.
     """
 
     role: str
@@ -129,6 +132,8 @@ class Need:
     surge: bool = False
     same: str = ""
     same_is_preferred: bool = False
+    interactive: bool = False
+    queued_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -496,6 +501,33 @@ class Standing:
     lacking: Mapping[str, int] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class Queued:
+    """The waiting tasks of one `Need`, as an entry of the queue. Times are on the monotonic clock.
+
+    Attributes:
+        count: The number of tasks that wait.
+        since_s: When the tasks began to wait.
+        reason: Why the tasks wait, in plain words. The text names no other tenant or its work.
+        start_s: When the next task or gang is expected to start, or None if that is unknown.
+        is_certain: Whether time limits guarantee `start_s`, which is otherwise an estimate.
+        idle: The free scalars that are kept idle for the tasks, in thousandths.
+        idle_since_s: Since when resources have been kept idle for the tasks, or infinity.
+        waits_for: The running tasks that must end before `start_s`.
+    """
+
+    framework_id: str
+    need: Need
+    count: int
+    since_s: float
+    reason: str
+    start_s: float | None = None
+    is_certain: bool = False
+    idle: Mapping[str, int] = field(default_factory=dict)
+    idle_since_s: float = math.inf
+    waits_for: Sequence[Tenant] = ()
+
+
 SKIP_CODES: Final = frozenset(
     {
         "suppressed",  # the framework suppressed offers in this role
@@ -795,6 +827,13 @@ class Allocator(ABC):
 
     def passed_over(self, framework_id: str) -> Sequence[PassedOver]:
         """Return the framework's cumulative skip counts by role and reason (default: empty)."""
+        return ()
+
+    def queue(self, view: ClusterView, now_s: float) -> Sequence[Queued]:
+        """Return the waiting work in the order in which it is served (default: empty).
+
+        This method may be slow, but must not change state.
+        """
         return ()
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:

@@ -30,6 +30,9 @@ class RolePolicy:
         limit: Maximum resources of the role and its descendants.
         need_limit: Maximum needs that one framework in the role may declare.
         agents: Host names or ids of agents dedicated to the role and its descendants.
+        user_limit: Maximum resources of one user in the role and its descendants.
+        user_jobs: Maximum running batch tasks of one user in the role and its descendants, or None
+            for no limit. A gang counts as one task.
     """
 
     weight: float = 1.0
@@ -38,6 +41,8 @@ class RolePolicy:
     limit: Mapping[str, int] = field(default_factory=dict)
     need_limit: Mapping[str, int] = field(default_factory=dict)
     agents: frozenset[str] = frozenset()
+    user_limit: Mapping[str, int] = field(default_factory=dict)
+    user_jobs: int | None = None
 
     def check(self, role: str) -> None:
         """Raise InvalidValue if a value is out of range or a guarantee exceeds its limit."""

@@ -62,6 +62,7 @@ from mesos_py.allocation import (
     PastUsage,
     Pause,
     PolicyChanged,
+    Queued,
     Refusal,
     Revived,
     Revocation,
@@ -477,6 +478,10 @@ class Engine(Allocator):
             if done is not None and not wait.is_guess and (why := reasons.describe(done, wait))
         )
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
+
+    def queue(self, view: ClusterView, now_s: float) -> Sequence[Queued]:
+        waits = [wait for wait in self.scheduler.waits if not wait.is_guess]
+        return reasons.queue(self._recent_pass(view, now_s, waits), waits) if waits else ()
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
         """Return a dry run of the scheduling pass, reusing a recent one if the queue is long."""

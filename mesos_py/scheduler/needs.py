@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
@@ -50,6 +51,9 @@ class Need:
             user's batch tasks of equal priority only if those tasks are new or preemptible.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
+        interactive: Whether the tasks start before the user's waiting batch work of equal priority.
+        queued_s: The Unix time that orders the tasks among the user's own waiting work of equal
+            priority, earliest first. Defaults to the time at which the master first sees them wait.
     """
 
     name: str
@@ -70,6 +74,8 @@ class Need:
     surge: bool = False
     same: str = ""
     same_is_preferred: bool = False
+    interactive: bool = False
+    queued_s: float | None = None
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -118,6 +124,12 @@ def _add_class(request: Request, need: Need) -> None:
         request.service = True
     if need.preemptible:
         request.preemptible = True
+    if need.interactive:
+        request.interactive = True
+    if need.queued_s is not None:
+        if not isinstance(need.queued_s, int | float) or not math.isfinite(need.queued_s):
+            raise InvalidValue("queued_s", need.queued_s, "must be a finite number")
+        request.queued_at = need.queued_s
     if need.surge:
         if not need.service:
             raise InvalidValue("surge", need.surge, "applies only to a service")

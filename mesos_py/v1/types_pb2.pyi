@@ -4663,6 +4663,8 @@ class Request(_message.Message):
     SURGE_FIELD_NUMBER: _builtins.int
     SAME_FIELD_NUMBER: _builtins.int
     SAME_IS_PREFERRED_FIELD_NUMBER: _builtins.int
+    INTERACTIVE_FIELD_NUMBER: _builtins.int
+    QUEUED_AT_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4697,6 +4699,14 @@ class Request(_message.Message):
     """
     same_is_preferred: _builtins.bool
     """With `same`: the gang starts on any agents if no single value has room for it now."""
+    interactive: _builtins.bool
+    """A person is waiting at a terminal. The units start before the user's waiting batch work of equal
+    priority.
+    """
+    queued_at: _builtins.float
+    """The Unix time that orders the units among the user's own waiting work of equal priority, earliest
+    first. Default: when the master first sees them waiting.
+    """
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
@@ -4739,15 +4749,19 @@ class Request(_message.Message):
         surge: _builtins.bool | None = ...,
         same: _builtins.str | None = ...,
         same_is_preferred: _builtins.bool | None = ...,
+        interactive: _builtins.bool | None = ...,
+        queued_at: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
     _WhichOneofReturnType__gang: _TypeAlias = _typing.Literal["gang"]  # noqa: Y015
     _WhichOneofArgType__gang: _TypeAlias = _typing.Literal["_gang", b"_gang"]  # noqa: Y015
+    _WhichOneofReturnType__interactive: _TypeAlias = _typing.Literal["interactive"]  # noqa: Y015
+    _WhichOneofArgType__interactive: _TypeAlias = _typing.Literal["_interactive", b"_interactive"]  # noqa: Y015
     _WhichOneofReturnType__mandatory: _TypeAlias = _typing.Literal["mandatory"]  # noqa: Y015
     _WhichOneofArgType__mandatory: _TypeAlias = _typing.Literal["_mandatory", b"_mandatory"]  # noqa: Y015
     _WhichOneofReturnType__name: _TypeAlias = _typing.Literal["name"]  # noqa: Y015
@@ -4758,6 +4772,8 @@ class Request(_message.Message):
     _WhichOneofArgType__preemptible: _TypeAlias = _typing.Literal["_preemptible", b"_preemptible"]  # noqa: Y015
     _WhichOneofReturnType__priority: _TypeAlias = _typing.Literal["priority"]  # noqa: Y015
     _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
+    _WhichOneofReturnType__queued_at: _TypeAlias = _typing.Literal["queued_at"]  # noqa: Y015
+    _WhichOneofArgType__queued_at: _TypeAlias = _typing.Literal["_queued_at", b"_queued_at"]  # noqa: Y015
     _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
     _WhichOneofReturnType__same: _TypeAlias = _typing.Literal["same"]  # noqa: Y015
@@ -4775,6 +4791,8 @@ class Request(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gang) -> _WhichOneofReturnType__gang | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__interactive) -> _WhichOneofReturnType__interactive | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__mandatory) -> _WhichOneofReturnType__mandatory | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__name) -> _WhichOneofReturnType__name | None: ...
@@ -4784,6 +4802,8 @@ class Request(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__preemptible) -> _WhichOneofReturnType__preemptible | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__priority) -> _WhichOneofReturnType__priority | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__queued_at) -> _WhichOneofReturnType__queued_at | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
     @_typing.overload

@@ -14,6 +14,7 @@ from typing import TypeAlias
 from master.allocator.quantities import Quantities, add, least, subtract, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import Tenant
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
@@ -49,6 +50,7 @@ class Booking:
         is_offerable: Whether the booking is ready, and none of it is offered to another framework.
         closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
             has already considered their waiting tasks.
+        waits_for: The tasks that must end before a future start. Only its first booking lists them.
     """
 
     wait: Wait
@@ -65,6 +67,7 @@ class Booking:
     is_borrowing: bool = False
     is_offerable: bool = False
     closed_to: Collection[Contender] = ()
+    waits_for: Sequence[Tenant] = ()
 
     @property
     def owner(self) -> Contender:

@@ -206,6 +206,7 @@ class _Search:
             if self._is_allowed(counts):
                 found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
                 self.found = when[0], start_s
+                found[0].waits_for = [r.task for r in releases[: number + 1] if r.site in counts]
                 break
             # Checking limits and guarantees is slow, so check less often as more tasks are
             # released.

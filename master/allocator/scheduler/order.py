@@ -94,4 +94,5 @@ class Order:
         first = -entry.node.priority if self._policy.ranking.by_priority else 0
         if need is None:
             return first, 0, True, usage, -math.inf
-        return first, -need.priority, not need.service, usage, entry.since_s
+        queued_s = entry.since_s if need.queued_s is None else need.queued_s
+        return first, -need.priority, not (need.service or need.interactive), usage, queued_s

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from master.allocator.headroom_reasons import refusal_reason
-from master.allocator.quantities import dominant
+from master.allocator.quantities import add, dominant
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import Queued
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
@@ -196,3 +198,20 @@ def _backfill_advice(done: Pass, wait: Wait, booking: Booking) -> str:
     if left_s < 2 or done.model.ends_s(wait) <= booking.start_s:
         return ""
     return f"with a --time-limit under {format_duration(left_s)}, it could start now"
+
+
+def queue(done: Pass, waits: Iterable[Wait]) -> list[Queued]:
+    """Describe the waiting work, in the order in which the scheduling pass has served it."""
+    found = []
+    for wait in sorted(waits, key=lambda each: (each.booked_s, each.since_s)):
+        entry = Queued(
+            wait.contender.framework_id, wait.need, wait.count, wait.since_s, describe(done, wait)
+        )
+        if (verdict := done.verdicts.get(wait)) and (future := verdict.future):
+            idle: dict[str, int] = {}
+            for booking in (each for each in done.model.bookings if each.wait is wait):
+                add(idle, booking.kept)
+            entry = replace(entry, start_s=future.start_s, is_certain=future.is_certain, idle=idle)
+            entry = replace(entry, idle_since_s=wait.booked_s, waits_for=future.waits_for)
+        found.append(entry)
+    return found

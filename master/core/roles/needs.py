@@ -10,6 +10,7 @@ driver declares them again on reconnecting; a new scheduler instance starts with
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Final
 
@@ -73,6 +74,8 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
             check_id("requests.agent_id", item.agent_id.value)
         _check_placement(item)
         check_priority("requests.priority", item.priority)
+        if not math.isfinite(item.queued_at):
+            raise InvalidValue("requests.queued_at", item.queued_at, "must be a finite number")
         role = item.role
         if (item.HasField("role") or not framework.roles) and role not in framework.roles:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
@@ -95,8 +98,11 @@ def _check_placement(item: pb.Request) -> None:
         raise InvalidValue("requests.max_task_duration", limit_ns, "must be positive")
 
 
-def need_of(item: pb.Request, role: str) -> alloc.Need:
-    """Convert a validated `Request` message to the allocator's `Need`."""
+def need_of(item: pb.Request, role: str, clock_offset_s: float = 0.0) -> alloc.Need:
+    """Convert a validated `Request` message to the allocator's `Need`.
+
+    `clock_offset_s` converts a Unix time to the monotonic clock.
+    """
     limit_ns = item.max_task_duration.nanoseconds
     return alloc.Need(
         role,
@@ -115,6 +121,8 @@ def need_of(item: pb.Request, role: str) -> alloc.Need:
         item.surge,
         item.same,
         item.same_is_preferred,
+        item.interactive,
+        item.queued_at + clock_offset_s if item.HasField("queued_at") else None,
     )
 
 
@@ -128,7 +136,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
     task count reduced. The request is dropped if it is a gang, or if not even one task fits.
     """
     state = framework.needs
-    before = state.rows
+    before, offset_s = state.rows, framework.registered.monotonic_s - framework.registered.wall_s
     state.accepted, state.reductions = [], []
     rows: list[alloc.Need] = []
     used: dict[str, dict[str, int]] = {}
@@ -159,7 +167,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         accepted.CopyFrom(item)
         accepted.count, accepted.role = count, role
         state.accepted.append(accepted)
-        rows.append(need_of(accepted, role))
+        rows.append(need_of(accepted, role, offset_s))
     state.rows = tuple(rows)
     return state.rows != before
 

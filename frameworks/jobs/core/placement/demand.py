@@ -52,7 +52,7 @@ _MAX_REPORTED: Final = 50
 _MAX_NEEDS: Final = MAX_NEEDS - _MAX_REPORTED
 _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
-    *("priority", "service", "preemptible", "surge"),
+    *("priority", "service", "preemptible", "surge", "interactive"),
 )
 # An attribute constraint that no agent meets. A job whose placement rules exclude every agent is
 # reported to the master with this constraint, so that `explain` says that no agent matches.
@@ -60,18 +60,21 @@ _NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 def precedence(job: Job) -> tuple[int, bool, float, int, str]:
-    """Return a job's sort key: highest priority first, then services, then the longest wait."""
+    """Return a job's sort key, which orders an owner's jobs as the master does.
+
+    The highest priority comes first, then services and interactive jobs, and then the longest wait.
+    """
     if job.type != BATCH or job.inherited:
         return -(job.inherited or job.spec).priority, False, job.starved_s, 0, job.name
+    queued_s, number = _queued_s(job), job.submission.number if job.submission else 0
+    since_s = math.inf if queued_s is None else queued_s
+    return -job.spec.priority, not job.spec.interactive, since_s, number, job.name
+
+
+def _queued_s(job: Job) -> float | None:
+    """Return the time that orders a batch job among its owner's waiting jobs."""
     runs = [want.run for want in job.wants if want.run] or job.active_runs
-    since_s = (runs[0].queued_s or runs[0].start_s) if runs else math.inf
-    return (
-        -job.spec.priority,
-        True,
-        since_s,
-        job.submission.number if job.submission else 0,
-        job.name,
-    )
+    return (runs[0].queued_s or runs[0].start_s) if runs else None
 
 
 def on_commit(s: State, framework: Framework) -> None:
@@ -169,6 +172,8 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         surge=not rank.is_urgent,
         same=same,
         same_is_preferred=same_is_preferred,
+        interactive=job.spec.interactive,
+        queued_s=_queued_s(job),
     )
 
 

@@ -45,7 +45,7 @@ _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
-    *("rerun", "preemption_signal"),
+    *("rerun", "preemption_signal", "interactive"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -118,6 +118,7 @@ class JobSpec:
     # If empty, `kill_signal` is used.
     preemption_signal: str = ""
     kill_mode: str = DEFAULT_KILL_MODE
+    interactive: bool = False
 
     @property
     def pausable_by_default(self) -> bool:
@@ -175,6 +176,7 @@ def parse_job(document: object) -> JobSpec:
         preemption_signal=_stop_signal(job, "preemption_signal"),
         kill_mode=kill_mode("kill_mode", job.get("kill_mode", DEFAULT_KILL_MODE)),
         rerun=fields.boolean("rerun", job.get("rerun", True)),
+        interactive=fields.boolean("interactive", job.get("interactive", False)),
         timeout_notice=_notice(job, timeout_s),
         wait_for_dependents=fields.boolean(
             "wait_for_dependents", job.get("wait_for_dependents", False)

@@ -56,4 +56,5 @@ def _shape(job: Job, want: Want) -> Hashable:
         return job.id
     rules = tuple(task.rules.require.items()), tuple(task.rules.avoid.items())
     agents = task.size, rules, task.runtime, task.features, task.gang and (task.gang, len(want))
-    return want.version.account, agents, spec.hard_limit_s, job.spec.priority, job.spec.preemptible
+    rank = job.spec.priority, job.spec.preemptible, job.spec.interactive
+    return want.version.account, agents, spec.hard_limit_s, rank
