@@ -121,7 +121,8 @@ def command(
 
     TRACE is the output of `mesos-py tasks --all --json` or Slurm's `sacct -P`, a Standard Workload
     Format file, or a CSV file. CSV needs the fields submit, duration or end, and cpus or gpus, and
-    may have start, mem, disk, role, user, job, kind, count, gang, time_limit, pausable and same.
+    may have start, mem, disk, role, user, job, kind, count, gang, time_limit, pausable, same and
+    interactive.
     The first scenario is the baseline: drf on the first size, with default flags and no policy.
 
     \b

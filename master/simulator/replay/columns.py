@@ -16,7 +16,11 @@ AMOUNTS: Final = ("cpus", "gpus", "mem", "disk")
 # The alternative fields for a job's number of tasks. Only one of them is read from a file.
 COUNTS: Final = ("count", "nodes", "processors")
 _SCALABLE: Final = (*TIMES, "duration", "time_limit", *AMOUNTS)
-FIELDS: Final = (*_SCALABLE, *COUNTS, "role", "gang", "user", "job", "kind", "pausable", "same")
+FIELDS: Final = (
+    *_SCALABLE,
+    *COUNTS,
+    *("role", "gang", "user", "job", "kind", "pausable", "same", "interactive"),
+)
 _SCALED: Final = re.compile(r"(.+)([*/]) *([0-9]{1,15}(?:\.[0-9]{1,15})?(?:e-?[0-9]{1,2})?)")
 
 # A map from each job field to its column, in the syntax of --column. The built-in maps list several

@@ -34,6 +34,7 @@ NAMES: Final = {
     "kind": "kind",
     "pausable": "pausable",
     "same": "same",
+    "interactive": "interactive",
 }
 _OWN_NAMES: Final = {field: field for field, names in NAMES.items() if field in names.split()}
 

@@ -75,7 +75,7 @@ def _groups(jobs: Sequence[TraceJob]) -> Iterator[list[TraceJob]]:
     groups: dict[object, list[TraceJob]] = {}
     for number, job in enumerate(jobs):
         shared = job.name, job.user, job.role, job.submit_s, job.each, job.limit_s, job.pausable
-        is_array = job.name and not (job.gang or job.service)
+        is_array = job.name and not (job.gang or job.service or job.interactive)
         groups.setdefault(shared if is_array else number, []).append(job)
     yield from groups.values()
 
@@ -151,6 +151,8 @@ class _Player:
         }
         if job.gang:
             document["gang"] = {"same": RACK} if job.same_rack else True
+        if job.interactive:
+            document["interactive"] = True
         if job.pausable is not None:
             document["pausable"] = job.pausable
         if job.limit_s <= MAX_LIMIT_S and not job.service:

@@ -65,7 +65,9 @@ class JobRow(Cells):
         job = role, submit_s, run_s, each, count, gang, wait_s, limit_s
         names, is_service = (self.raw("user"), self.raw("job")), kind == "service"
         wishes = self._pausable(is_service=is_service), self._same_rack(is_gang=gang)
-        return TraceJob(self.where, *job, *names, is_service, *wishes)
+        if (interactive := self.boolean("interactive", default=False)) and is_service:
+            raise self.invalid("interactive", "must be false for a service")
+        return TraceJob(self.where, *job, *names, is_service, *wishes, interactive)
 
     def _pausable(self, *, is_service: bool) -> bool | None:
         if not self.text("pausable"):

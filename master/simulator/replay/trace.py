@@ -33,6 +33,7 @@ class TraceJob:
         service: Whether the tasks are instances of a service, which is stopped after the duration.
         pausable: Whether the tasks may lend their CPUs, or None for the default of a job file.
         same_rack: Whether all members of a gang must run in one rack.
+        interactive: Whether the job starts before its user's waiting batch jobs.
     """
 
     where: str
@@ -49,6 +50,7 @@ class TraceJob:
     service: bool = False
     pausable: bool | None = None
     same_rack: bool = False
+    interactive: bool = False
 
     @property
     def owner(self) -> str:
