@@ -13,7 +13,7 @@ from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, with_master
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import Conflict, MasterUnreachable, NotFound, NotLeader, Unavailable
+from mesos_py.errors import Conflict, MasterUnreachable, NotFound, NotLeader, Refused, Unavailable
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -36,6 +36,7 @@ _MASTER_TIMEOUT_S: Final = 60.0
 )
 @click.option("--mark-gone", is_flag=True, help="Permanently remove the agent once it is drained.")
 @click.option("--wait", is_flag=True, help="Wait until the agent is drained.")
+@click.option("--dry-run", is_flag=True, help="Say what the drain would stop, and change nothing.")
 @with_master
 def command(
     client: OperatorClient,
@@ -46,11 +47,13 @@ def command(
     wait: bool,
     deadline_s: float | None = None,
     force: bool = False,
+    dry_run: bool = False,
 ) -> None:
     """Move services off AGENT (a host name, id or id prefix), then kill its other tasks.
 
     \b
     Examples:
+      mesos-py drain a1 --dry-run
       mesos-py drain a1 --wait
       mesos-py drain a1 --deadline 30m
 
@@ -65,6 +68,13 @@ def command(
     found = find.agent_entry(client, agent)
     evacuation.require_support(found, deadline_s)
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
+    lines = _preview(client, found, within_s)
+    if dry_run:
+        for line in lines or ["the drain stops nothing"]:
+            click.echo(output.printable(line))
+        return
+    for line in lines:
+        click.echo(output.printable(f"note: {line}"), err=True)
     with noting_short(client):
         client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s)
     click.echo(f"draining agent {agent_id} ({host})")
@@ -75,6 +85,18 @@ def command(
     if wait:
         wait_until_clear("drain", lambda: _poll_drain(client, agent_id, services))
         click.echo(f"drained agent {agent_id} ({host})")
+
+
+def _preview(client: OperatorClient, agent: Response.GetAgents.Agent, within_s: float) -> list[str]:
+    from mesos_py.cli.commands.maintenance.drain_preview import preview
+
+    if not agent.running_tasks:
+        return []
+    try:
+        tasks = client.tasks(max_completed=0)
+    except Refused:  # The caller may lack the right to list tasks.
+        tasks = []
+    return list(preview(agent, client.agents(), tasks, within_s, time.time()))
 
 
 def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:
