@@ -105,7 +105,7 @@ class AllocationFlags:
         ),
     )
     scarce_resources: tuple[str, ...] = flag(
-        ("gpus",),
+        (),
         kind=config.text_list,
         group="Allocation",
         help="Resources that do not count towards usage, because few frameworks can use them",
@@ -124,11 +124,7 @@ class AllocationFlags:
         kind=config.duration_s,
         check=at_least(0),
         group="Allocation",
-        help=(
-            "A gang or large task beyond its share books resources only while the tasks in its way "
-            "have a time limit, or are younger than this or than half of its wait; 0 disables all "
-            "bookings of a later start"
-        ),
+        help="0 disables bookings of a later start. Other values have no effect",
     )
     usage_half_life_s: float = flag(
         0.0,

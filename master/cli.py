@@ -69,4 +69,6 @@ def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:
         *spelling_warnings("--scarce-resources", flags.scarce_resources),
     ):
         warn(warning)
+    if flags.hold_horizon_s not in (0, MasterFlags.hold_horizon_s):
+        warn(f"--hold-horizon {flags.hold_horizon_s:g}s has no effect; only 0 has a meaning")
     return replace(flags, port=mesos_compat.grpc_port(flags, warn))

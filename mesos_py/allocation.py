@@ -77,6 +77,8 @@ class AgentRow:
         why_inactive: Human-readable reason when `active` is false.
         reachable: Whether the agent responds to the master.
         windows: The agent's advance reservations and maintenance. Some may have ended.
+        evacuate_s: While a drain waits for services to move, the time from which their successors
+            may preempt batch work. Otherwise infinity.
     """
 
     agent_id: str
@@ -86,6 +88,7 @@ class AgentRow:
     why_inactive: str = ""
     reachable: bool = True
     windows: tuple[Window, ...] = ()
+    evacuate_s: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)
@@ -620,8 +623,7 @@ class AllocatorOptions:
         revocation_hold_s: How long freed resources are held for the beneficiary.
         preempt: Whether a priority-aware allocator revokes from lower-priority frameworks.
         seed: Seed for random choices.
-        hold_horizon_s: Resources are held for large work while the tasks in its way have a time
-            limit, or are younger than this or than half of its wait. 0 disables such holds.
+        hold_horizon_s: 0 disables bookings of a later start. Other values have no effect.
         revocation_grace_s: The master's notice period. Tasks whose time limit ends within it are
             not preempted.
         fair_share_wait_s: How long work within its fair share waits before tasks that are not
@@ -632,7 +634,7 @@ class AllocatorOptions:
     min_offer: Sequence[Resources] = (Resources.of(cpus=0.01), Resources.of(mem=32))
     min_offer_share: float = 0.0
     max_offer: Resources = EMPTY
-    unfair: frozenset[str] = frozenset({"gpus"})
+    unfair: frozenset[str] = frozenset()
     short_share: float = 0.0
     short_max_s: float = 60.0
     fair_guarantee: bool = True

@@ -61,7 +61,7 @@ class Gate:
     def excludes(self, agent_id: str) -> Skip | None:
         contender, agent = self.contender, self._agents[agent_id]
         reservations = self._headroom.reservations
-        match code := exclusion(contender, agent, reservations, with_surplus=True):
+        match code := exclusion(contender, agent, reservations):
             case "":
                 return None
             case "reserved":

@@ -6,26 +6,21 @@ Scheduling passes, transactions and `explain` share these checks.
 from __future__ import annotations
 
 from master.allocator.needs import allows
-from master.allocator.quantities import Quantities, covers
+from master.allocator.quantities import Quantities, covers, subtract
 from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Need
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.usable import for_role, usable
 
 
-def exclusion(
-    contender: Contender, agent: AgentRow, reservations: Reservations, *, with_surplus: bool = False
-) -> str:
-    """Return the reason code if a framework may not use an agent at all, or else "".
-
-    With `with_surplus`, a framework that sets `uses_gpu_surplus` may use GPU agents too. The
-    surplus is the CPUs and memory that are not set aside for free GPUs, so an idle agent has none.
-    """
+def exclusion(contender: Contender, agent: AgentRow, reservations: Reservations) -> str:
+    """Return the reason code if a framework may not use an agent at all, or else ""."""
     owners = reservations.owners(agent)
     if owners and not may_use(contender.role, owners):
         return "reserved"
-    may_use_gpu_agent = contender.gpu_capable or (with_surplus and contender.uses_gpu_surplus)
+    may_use_gpu_agent = contender.gpu_capable or contender.uses_gpu_surplus
     if not may_use_gpu_agent and "gpus" in agent.total.plain.scalars:
         return "gpu-only"
     try:
@@ -40,20 +35,27 @@ def usable_by(contender: Contender, resources: Resources) -> Resources:
     return usable(for_role(resources, contender.role, refines=contender.refines))
 
 
-def can_host(
-    contender: Contender,
-    need: Need,
-    agent: AgentRow,
-    reservations: Reservations,
-    *,
-    with_surplus: bool = False,
-) -> bool:
+def beside_gpus(contender: Contender, agent: AgentRow, free: Quantities) -> Quantities:
+    """Return the part of `free` that the free GPUs of an agent leave to a framework."""
+    if contender.gpu_capable or (gpus := free.get("gpus", 0)) <= 0:
+        return free
+    return subtract(free, kept_for_gpus(agent.total.plain.scalars, gpus) | {"gpus": gpus})
+
+
+def capacity_for(contender: Contender, agent: AgentRow) -> Resources:
+    """Return what a framework could use of an agent that runs no tasks."""
+    total = usable_by(contender, agent.total)
+    scalars = beside_gpus(contender, agent, total.scalars)
+    return total if scalars is total.scalars else Resources(dict(scalars), total.ranges, total.sets)
+
+
+def can_host(contender: Contender, need: Need, agent: AgentRow, reservations: Reservations) -> bool:
     """Return whether the agent could run one task of `need` if the agent were empty."""
     return (
         agent.active
         and allows(need, agent)
-        and usable_by(contender, agent.total).contains(need.resources)
-        and not exclusion(contender, agent, reservations, with_surplus=with_surplus)
+        and capacity_for(contender, agent).contains(need.resources)
+        and not exclusion(contender, agent, reservations)
         and meets_minimum(contender, agent.total.plain.scalars)
     )
 

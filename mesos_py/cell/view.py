@@ -10,8 +10,7 @@ from typing import NamedTuple
 from mesos_py.cell.outlook import Outlook
 from mesos_py.cell.tables import read_table
 from mesos_py.resources import Resources
-from mesos_py.resources.gpu_surplus import kept_for_gpus
-from mesos_py.resources.overlap import without
+from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
 
@@ -119,10 +118,13 @@ class CellView:
     def is_surplus(self, agent: CellAgent) -> bool:
         """Return whether the framework may use only the spare CPUs and memory of a GPU agent.
 
-        Prefer other agents, and do not wait for such an agent to become idle. An idle agent keeps
-        all its CPUs and memory for its free GPUs.
+        Prefer other agents, so that the GPUs keep as many CPUs as possible.
         """
         return self.gpu_surplus_only and "gpus" in agent.total.plain.scalars
+
+    def capacity(self, agent: CellAgent) -> Resources:
+        """Return the resources that would be free for the framework if the agent ran no tasks."""
+        return surplus_of(agent.total, agent.total) if self.gpu_surplus_only else agent.total
 
     def utilization(self) -> float:
         """Return the allocated fraction of active agents' CPUs or memory, whichever is higher."""
@@ -141,13 +143,6 @@ def _read_outlook(message: cell.Outlook) -> Outlook:
     for each in message.ready:
         ready.setdefault(each.need, {})[each.agent_id] = each.count
     return Outlook(ready, frozenset(message.blocked))
-
-
-def _gpu_surplus(total: Resources, free: Resources) -> Resources:
-    """Return an agent's free resources, minus the CPUs and memory set aside for its free GPUs."""
-    if not (free_gpus := free.plain.scalars.get("gpus", 0)):
-        return free
-    return without(free, Resources(kept_for_gpus(total.plain.scalars, free_gpus)))
 
 
 class Replica:
@@ -205,7 +200,7 @@ class Replica:
         rows = zip(update.agent_ids, read_table(update.free), update.versions, strict=True)
         for row, (agent_id, free, version) in enumerate(rows):
             old = agents[agent_id]
-            claimable = _gpu_surplus(old.total, free) if self._snapshot.gpu_surplus_only else free
+            claimable = surplus_of(old.total, free) if self._snapshot.gpu_surplus_only else free
             held = tuple(tasks.get(row, ()))
             agents[agent_id] = CellAgent._make(
                 (*old[:-5], claimable, version, held, old.network, old.drain_deadline_s)

@@ -125,8 +125,8 @@ def agent_sizes(view: CellView) -> dict[str, Resources]:
     sizes: dict[tuple[Resources, str], Resources] = {}
     found = {}
     for agent in view:
-        if agent.roles and agent.in_service and not view.is_surplus(agent):
-            if (key := (agent.total, agent.roles[0])) not in sizes:
+        if agent.roles and agent.in_service:
+            if (key := (view.capacity(agent), agent.roles[0])) not in sizes:
                 sizes[key] = usable(for_role(*key, refines=True))
             found[agent.id] = sizes[key]
     return found

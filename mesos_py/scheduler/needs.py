@@ -11,7 +11,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_units import check_priority
 from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import InverseOffer, Request
+from mesos_py.v1.types_pb2 import InverseOffer, Request, TaskInfo
 
 # The master's limits for one REQUEST, counting needs and waiting work together.
 MAX_NEEDS: Final = 1000
@@ -47,13 +47,15 @@ class Need:
             work of equal priority.
         preemptible: Whether the tasks will have a low `revocation_cost`. Such tasks share resources
             with the user's other frameworks, instead of being served oldest first.
-        surge: Whether the tasks replace service instances that are still running. They preempt the
-            user's batch tasks of equal priority only if those tasks are new or preemptible.
+        surge: Whether the tasks replace service instances that are still running. Only masters of
+            release 0.4.0 treat such tasks differently.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.
         queued_s: The Unix time that orders the tasks among the user's own waiting work of equal
             priority, earliest first. Defaults to the time at which the master first sees them wait.
+        example: One of the tasks, without IDs or resources. The master refuses the needs if it
+            would refuse this task, so that nothing is preempted in vain.
     """
 
     name: str
@@ -76,6 +78,7 @@ class Need:
     same_is_preferred: bool = False
     interactive: bool = False
     queued_s: float | None = None
+    example: TaskInfo | None = field(default=None, compare=False, repr=False)
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -108,6 +111,8 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
             request.mandatory = True
         if waiting:
             request.waiting = True
+        if need.example is not None:
+            request.example.CopyFrom(need.example)
         _add_class(request, need)
         _add_placement(request, need)
         _add_topology(request, need)

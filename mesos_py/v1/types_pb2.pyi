@@ -4665,6 +4665,7 @@ class Request(_message.Message):
     SAME_IS_PREFERRED_FIELD_NUMBER: _builtins.int
     INTERACTIVE_FIELD_NUMBER: _builtins.int
     QUEUED_AT_FIELD_NUMBER: _builtins.int
+    EXAMPLE_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4690,8 +4691,8 @@ class Request(_message.Message):
     preemptible: _builtins.bool
     """The tasks will have a low `revocation_cost`, as the workers of an engine do."""
     surge: _builtins.bool
-    """The units replace instances of a service that still run, as in a rolling update. Of the user's
-    batch work of equal priority, they preempt only what is cheap.
+    """The units replace instances of a service that still run, as in a rolling update. Only masters of
+    release 0.4.0 treat such units differently.
     """
     same: _builtins.str
     """The name of an attribute, such as "rack". All units of the gang must run on agents that have
@@ -4727,6 +4728,12 @@ class Request(_message.Message):
     def attributes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def avoid(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def example(self) -> Global___TaskInfo:
+        """One of the tasks, without IDs or resources. The master refuses the whole call if it would refuse
+        to launch this task, and does not keep the example.
+        """
+
     def __init__(
         self,
         *,
@@ -4751,10 +4758,11 @@ class Request(_message.Message):
         same_is_preferred: _builtins.bool | None = ...,
         interactive: _builtins.bool | None = ...,
         queued_at: _builtins.float | None = ...,
+        example: Global___TaskInfo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "example", b"example", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "example", b"example", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015

@@ -198,7 +198,7 @@ class PlanPolicy(Retargeting):
     def why_never(self, wait: Wait) -> str:
         if not Policy.could_start(self, wait):
             return super().why_never(wait)
-        mask = self.agents_for(wait) | self.reach.surplus_for(wait.contender, wait.need)
+        mask = self.agents_for(wait)
         leaf = self.books[0].leaf(wait.contender.role)
         for book in sorted(self.books, key=lambda each: each.tier(leaf)):
             if mask & agents_of(book, self.reach):

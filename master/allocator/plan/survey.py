@@ -69,7 +69,7 @@ class Retargeting(Policy):
         if not super().could_start(wait):
             return False
         role = wait.contender.role
-        mask = self.agents_for(wait) | self.reach.surplus_for(wait.contender, wait.need)
+        mask = self.agents_for(wait)
         reserved = mask & self._agents_reserved_for(role)
         counts, limits = Counter[str](), Counter[str]()
         for book in self.books:

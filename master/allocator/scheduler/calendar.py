@@ -51,6 +51,7 @@ class Booking:
         closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
             has already considered their waiting tasks.
         waits_for: The tasks that must end before a future start. Only its first booking lists them.
+        replaces: The instances on draining agents whose quota the booked tasks take over.
     """
 
     wait: Wait
@@ -68,6 +69,7 @@ class Booking:
     is_offerable: bool = False
     closed_to: Collection[Contender] = ()
     waits_for: Sequence[Tenant] = ()
+    replaces: Sequence[Tenant] = ()
 
     @property
     def owner(self) -> Contender:

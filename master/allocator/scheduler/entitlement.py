@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from master.allocator.quantities import add
-from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Policy, Pool
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
@@ -60,40 +58,10 @@ def rivals_of(mine: Sequence[Node], theirs: Sequence[Node]) -> slice:
     return slice(split, None if mine[-2] is theirs[-2] else -1)
 
 
-def may_round_up(policy: Policy, wait: Wait) -> bool:
-    """Return whether the user's unused fair share covers at least part of the next waiting task."""
+def is_below_share(policy: Policy, wait: Wait) -> bool:
+    """Return whether the user's unused fair share covers at least part of the waiting work."""
     users = (pool.shares.path(*wait.contender.pair)[-2] for pool in _pools(policy, wait))
-    return not wait.need.gang and any(user.is_short_of_share(wait.size) for user in users)
-
-
-def could_preempt_at_once(model: Model, claimant: Wait, holder: Wait) -> bool:
-    """Return whether fair sharing would let `claimant` preempt `holder` as soon as it started."""
-    users = [pool.shares.path(*holder.contender.pair)[-2] for pool in model.policy.pools]
-    held, share = dict[str, int](), dict[str, int]()
-    for user in users:
-        add(held, user.held)
-        add(share, {name: user.protected_share(name) for name in holder.size})
-
-    def has_share() -> bool:
-        return any(
-            held[name] + min(milli, claimant.size.get(name, 0)) > share.get(name, 0)
-            for name, milli in holder.size.items()
-            if held.get(name)
-        )
-
-    if not has_share() or units_within_share(model.policy, claimant) < claimant.together:
-        return False
-    paths = (
-        (pool.shares.path(*claimant.contender.pair), pool.shares.path(*holder.contender.pair))
-        for pool in model.policy.pools
-    )
-    if not any(has_room(mine[rivals_of(mine, theirs)], claimant) for mine, theirs in paths):
-        return False
-    for framework_id in {each.key.name for user in users for each in user.children}:
-        for task in model.units.of_framework(framework_id):
-            if task.role == holder.contender.role and task.until_s <= holder.start_s:
-                add(held, task.resources.scalars, -1)
-    return has_share()
+    return any(user.is_short_of_share(wait.size) for user in users)
 
 
 def units_within_guarantee(policy: Policy, wait: Wait, pools: Iterable[Pool] = ()) -> int:

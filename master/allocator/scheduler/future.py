@@ -5,9 +5,10 @@ start time is certain if tasks with time limits will free enough resources. Othe
 an estimate, which assumes that each task without a limit is halfway through its run. Services are
 never expected to exit.
 
-Once a task has a booking, later tasks may not book any agent that the task could use. Multi-GPU
-tasks are the exception, because each needs one agent drained. With only one booking at a time,
-small tasks would spread over all other agents faster than the multi-GPU tasks could start.
+Once a task has a booking, later tasks may not book any agent that the task could use. A *small*
+task, which is no larger than any other, is the exception. The next exit makes room for a small
+task, so it has nothing to collect. If a backlog of small tasks kept larger tasks from booking, the
+larger tasks would wait for the whole backlog.
 """
 
 from __future__ import annotations
@@ -16,10 +17,20 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
+from master.allocator.placement import beside_gpus
+from master.allocator.quantities import (
+    Quantities,
+    add,
+    dominant,
+    least,
+    scaled,
+    subtract,
+    times_in,
+)
 from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
@@ -29,24 +40,17 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
-from mesos_py.resources.vector import MILLI
+from mesos_py.resources import Resources
 
 # In a large cluster, a search for a start time samples _SAMPLE_SIZE agents. One scheduling pass
 # runs at most _MAX_SEARCHES searches.
 _SAMPLE_SIZE: Final = 64
 _MAX_SEARCHES: Final = 8
-# Multi-GPU ("wide") tasks may book at most _MAX_WIDE agents at once, and at most a fraction of
-# their eligible agents. The fraction is lower if the start time is only estimated. Such a booking
-# leaves GPUs idle for longer, because only tasks with time limits can backfill.
-_MAX_WIDE: Final = 8
-_WIDE_PART: Final = 1 / 4
-_WIDE_PART_IF_ESTIMATED: Final = 1 / 8
 # How often to recompute an estimated start time. The interval is the time waited so far, divided by
 # this number.
 _REVIEWS: Final = 8
-# A booking normally does not count on the exit of old tasks without a time limit. Work within its
-# fair share is an exception, until it has waited for `--fair-share-wait` plus this long.
-_UNBOUNDED_S: Final = 24 * 3600.0
+# A booking of several agents lapses after this time, unless time limits guarantee its start.
+_LAPSE_S: Final = 36 * 3600.0
 
 
 class Booker:
@@ -61,9 +65,9 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
-        # The number of multi-GPU bookings that block only their own agent. An ordinary booking
-        # blocks later bookings on every agent that its task could use.
-        self._wide = 0
+        # The agents that booked small tasks could use, and the users whose small tasks wait.
+        self._small_agents: Mask = 0
+        self._small_owners: set[tuple[str, str]] = set()
         # One pair for each booked task or gang. The mask has the agents that later work may not
         # book, and the `Booking` is reported to that work as the reason.
         self._by_agents: list[tuple[Mask, Booking]] = []
@@ -79,73 +83,84 @@ class Booker:
         for agents, booking in self._by_agents:
             if agents & mask:
                 verdict.ahead, mask = verdict.ahead or booking, mask & ~agents
-        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES + self._wide
+        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES
+        if mask | self._small_agents == self._small_agents and not wait.keeps_booking:
+            # Behind a small task, only a larger task books, and only if it is next for its user.
+            if self.is_smallest_waiting(wait):
+                self._small_owners.add(wait.contender.owner)
+            is_allowed = is_allowed and wait.contender.owner not in self._small_owners
         if is_allowed and policy.reach.can_fit(wait.contender, wait.need, wait.together, mask):
             self._searches += 1
             self._book_on(mask, wait, verdict)
-        elif self._wide and verdict.ahead is not None:
-            # Earlier bookings keep this work from being booked now. Block new bookings on its
-            # remaining agents, or a steady supply of multi-GPU tasks could starve it.
-            self._by_agents.append((mask, verdict.ahead))
 
-    def _claim(self, mask: Mask, booking: Booking) -> Mask:
-        """Return the agents that later tasks may not book because of `booking`."""
-        wait, policy = booking.wait, self._model.policy
-        part = _WIDE_PART if booking.is_certain else _WIDE_PART_IF_ESTIMATED
-        most = min(_MAX_WIDE, part * policy.agents_for(wait).bit_count())
-        if wait.together > 1 or wait.size.get("gpus", 0) <= MILLI or self._wide + 2 > most:
-            return mask
-        self._wide += 1
-        return policy.reach.mask_of([self._model.site(booking.agent_id).agent])
+    def is_smallest_waiting(self, wait: Wait) -> bool:
+        """Return whether no other waiting task is smaller than the task or gang of `wait`."""
+        return _is_smallest(self._model, wait, self._waiting_sizes)
+
+    @cached_property
+    def _waiting_sizes(self) -> set[Resources]:
+        return {wait.need.resources for wait in self._model.policy.waits}
 
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
-        model, policy = self._model, self._model.policy
-        # Do not keep resources idle while waiting for tasks older than `horizon_s`, which may never
-        # end. The horizon grows with the waiting time, so it eventually covers any finite task.
-        waited_s = model.now_s - wait.since_s
-        horizon_s = max(policy.options.hold_horizon_s, waited_s / 2)
-        counts_on_all = (
-            verdict.is_entitled and waited_s < policy.options.fair_share_wait_s + _UNBOUNDED_S
-        )
-        size = max(_SAMPLE_SIZE, 2 * wait.together)
-        areas = [mask]
+        model = self._model
+        search = self._soonest(mask, wait, wait.gave_up_s)
+        if len(search.bookings) > 1 and search.is_guess:
+            lapses_s = min(wait.booked_s, model.now_s) + _LAPSE_S
+            if lapses_s <= model.now_s:
+                search, verdict.gives_up = self._soonest(mask, wait, model.now_s), True
+            else:
+                self.wake_s = min(self.wake_s, lapses_s)
+        if not search.bookings or (search.is_guess and any(b.charged for b in search.bookings)):
+            waited_s = max(model.now_s - wait.since_s, CHEAP_S)
+            self.wake_s = min(self.wake_s, model.now_s + waited_s / _REVIEWS)
+        if not search.bookings:
+            return
+        first = verdict.future = search.bookings[0]
+        is_small = _is_smallest(model, wait, (each.task.resources for each in search.releases))
+        verdict.turn, verdict.is_small = self._searches, is_small and self.is_smallest_waiting(wait)
+        if search.is_for_rule:
+            if is_small:
+                # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A
+                # booking would needlessly withhold resources from other roles.
+                return
+            self._by_role[wait.contender.role] = first
+        elif verdict.is_small:
+            self._small_agents |= mask
+            self._small_owners.add(wait.contender.owner)
+            agents = [model.site(first.agent_id).agent]
+            self._by_agents.append((model.policy.reach.mask_of(agents), first))
+        else:
+            self._by_agents.append((mask, first))
+        verdict.keeps_booking = True
+        model.book(search.bookings)
+
+    def _soonest(self, mask: Mask, wait: Wait, gave_up_s: float) -> _Search:
+        """Search for the earliest start. A certain start beats an estimate of the same time."""
+        model, areas, searches = self._model, [mask], []
         if wait.need.same and not wait.need.same_is_preferred:
             areas = topology.areas_to_free(model, wait, Counter(), mask)
-        searches = []
+        size = max(_SAMPLE_SIZE, 2 * wait.together)
         for area in areas:
-            agent_ids = self._vacancies.sample(policy.reach, area, wait.agents, size)
+            agent_ids = self._vacancies.sample(model.policy.reach, area, wait.agents, size)
             sites = model.sites_for(wait, agent_ids)
-            releases = _releases(model, wait, sites, horizon_s, counts_on_all=counts_on_all)
-            search = _Search(model, wait, sites, releases)
-            searches.append((search, search.run()))
-        search, bookings = min(searches, key=lambda each: each[0].found)
-        if not bookings or (not bookings[0].is_certain and any(b.charged for b in bookings)):
-            self.wake_s = min(self.wake_s, model.now_s + max(waited_s, CHEAP_S) / _REVIEWS)
-        if not bookings:
-            return
-        verdict.future, verdict.turn = bookings[0], self._searches
-        if not search.is_for_rule:
-            self._by_agents.append((self._claim(mask, bookings[0]), bookings[0]))
-        elif search.may_be_overtaken():
-            self._by_role[wait.contender.role] = bookings[0]
-        else:
-            # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A
-            # booking would needlessly withhold resources from other roles.
-            return
-        verdict.keeps_booking = True
-        model.book(bookings)
+            releases = sorted(_releases(model, sites, gave_up_s), key=attrgetter("at_s"))
+            kinds = {each.is_guess for each in releases} or {False}
+            searches += (_Search(model, wait, sites, releases, is_guess=each) for each in kinds)
+        return min(searches, key=lambda each: (each.run(), each.is_guess))
 
 
-# The kinds of task end time, in order of preference: known from a time limit, estimated on an agent
-# that the waiting work has already booked, and estimated elsewhere. Preferring booked agents keeps
-# a booking from moving, and losing the resources it has collected, whenever the estimates change.
-_CERTAIN, _GUESS_ON_OWN_AGENT, _GUESS = range(3)
+def _is_smallest(model: Model, wait: Wait, others: Iterable[Resources]) -> bool:
+    """Compare a task with `others` by its GPUs, or else by its dominant resource."""
+    size, total = wait.size, model.policy.view.cluster_total()
+    name = max(size, key=lambda each: (each == "gpus", dominant({each: size[each]}, total)))
+    return wait.together == 1 and not any(0 < o.scalars.get(name, 0) < size[name] for o in others)
 
 
 class _Release(NamedTuple):
-    """The expected exit of a task. `when` is a (reliability, time) pair, as in (_CERTAIN, 60.0)."""
+    """The expected exit of a task. The time is a guess if the task has no time limit."""
 
-    when: tuple[int, float]
+    at_s: float
+    is_guess: bool
     task: Tenant
     site: Site
 
@@ -155,20 +170,20 @@ class _Search:
 
     Attributes:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
-        found: The (reliability, start time) of the result. The search with the lowest value wins.
+        is_guess: Whether the search also counts on the exits of tasks without a time limit.
+        bookings: The result, with one booking per agent. It is empty if the work may never fit.
     """
 
     def __init__(
-        self, model: Model, wait: Wait, sites: Sequence[Site], releases: Iterable[_Release]
+        self, model: Model, wait: Wait, sites: list[Site], releases: list[_Release], is_guess: bool
     ) -> None:
-        self._model = model
-        self._wait = wait
-        self._releases = sorted(releases, key=attrgetter("when"))
+        self._model, self._wait = model, wait
+        self.releases, self.is_guess = releases, is_guess
+        self.bookings: list[Booking] = []
         # By agent, `_rooms` has the resources available at the current point of the simulation.
         # `_freed` has the part of those resources that comes from exited tasks.
         self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
-        self.found: tuple[float, float] = math.inf, math.inf
         for site in (each for each in sites if each.borrowed or each.agent.windows):
             # Lending tasks, advance reservations and maintenance get freed resources first, so
             # deduct what they are owed.
@@ -179,46 +194,41 @@ class _Search:
         self._fitting_now = {site: self._fitting(site, room) for site, room in self._rooms.items()}
         self.is_for_rule = sum(self._fitting_now.values()) >= wait.together
 
-    def may_be_overtaken(self) -> bool:
-        """Return whether smaller tasks could take freed resources before the waiting work fits."""
-        sizes = (each.task.resources.scalars for each in self._releases)
-        return self._wait.together > 1 or not all(covers(size, self._wait.size) for size in sizes)
-
-    def run(self) -> list[Booking]:
-        """Return one booking per agent for the earliest start, or [] if the work may never fit."""
-        model, releases, mark = self._model, self._releases, self._model.mark()
-        fitting, start_s, next_try = dict(self._fitting_now), model.now_s, 0
-        total, found = sum(fitting.values()), list[Booking]()
-        for number, (when, task, site) in enumerate(releases):
+    def run(self) -> float:
+        """Find the bookings for the earliest start. Return its time, or infinity."""
+        model, mark = self._model, self._model.mark()
+        releases = [each for each in self.releases if self.is_guess or not each.is_guess]
+        fitting, start_s, next_try = dict(self._fitting_now), math.inf, 0
+        total = sum(fitting.values())
+        for number, (at_s, _, task, site) in enumerate(releases, start=1):
             model.release(task, site)
             add(self._freed[site], task.reusable.scalars)
             add(self._rooms[site], task.reusable.scalars)
             count = self._fitting(site, self._rooms[site])
             total, fitting[site] = total + count - fitting[site], count
-            is_guess, start_s = when[0] != _CERTAIN, max(start_s, when[1])
-            is_last = number + 1 == len(releases)
+            is_last = number == len(releases)
             # Release tasks with the same end time together, so that the booking withholds no more
             # free resources than it needs.
-            is_tied = not (is_guess or is_last) and releases[number + 1].when == when
-            if total < self._wait.together or is_tied or (number < next_try and not is_last):
+            is_tied = not (self.is_guess or is_last) and releases[number].at_s == at_s
+            if total < self._wait.together or is_tied or (number <= next_try and not is_last):
                 continue
-            counts = self._assign(fitting, is_guess=is_guess)
-            if self._is_allowed(counts):
-                found = [self._booking(*each, start_s, is_guess) for each in counts.items()]
-                self.found = when[0], start_s
-                found[0].waits_for = [r.task for r in releases[: number + 1] if r.site in counts]
+            if self._is_allowed(counts := self._assign(fitting)):
+                start_s = max(at_s, model.now_s)
+                self.bookings = [self._booking(*each, start_s) for each in counts.items()]
+                awaited = (r for r in releases[:number] if r.site in counts or self.is_for_rule)
+                self.bookings[0].waits_for = [each.task for each in awaited if each.task.task_id]
                 break
             # Checking limits and guarantees is slow, so check less often as more tasks are
             # released.
-            next_try = number + 1 + number // 10
+            next_try = number + number // 10
         model.undo(mark)
-        return found
+        return start_s
 
     def _fitting(self, site: Site, room: Quantities) -> int:
-        count = times_in(room, self._wait.size)
+        count = times_in(beside_gpus(self._wait.contender, site.agent, room), self._wait.size)
         return int(max(0, min(count, self._model.seats(self._wait, site)))) if count else 0
 
-    def _assign(self, fitting: Mapping[Site, int], *, is_guess: bool) -> dict[Site, int]:
+    def _assign(self, fitting: Mapping[Site, int]) -> dict[Site, int]:
         """Choose how many of the waiting tasks to book on each agent.
 
         If the start time is certain, prefer resources that running tasks will free, so that other
@@ -226,12 +236,12 @@ class _Search:
         resources that are already free.
         """
         preferred = self._fitting_now
-        if not (is_guess or self.is_for_rule):
+        if not (self.is_guess or self.is_for_rule):
             preferred = {site: self._fitting(site, freed) for site, freed in self._freed.items()}
         counts, left = dict[Site, int](), self._wait.together
         for limits in (preferred, fitting):
             for site, limit in limits.items():
-                if (more := min(left, limit - counts.get(site, 0))) > 0:
+                if (more := min(left, min(limit, fitting[site]) - counts.get(site, 0))) > 0:
                     counts[site] = counts.get(site, 0) + more
                     left -= more
         return counts
@@ -248,28 +258,25 @@ class _Search:
         finally:
             model.undo(mark)
 
-    def _booking(self, site: Site, count: int, start_s: float, is_guess: bool) -> Booking:
+    def _booking(self, site: Site, count: int, start_s: float) -> Booking:
         booked = scaled(self._wait.size, count)
         booking = Booking(self._wait, site.agent.agent_id, State.FUTURE, count, start_s=start_s)
-        booking.is_certain, booking.is_firm = not is_guess, True
+        booking.is_certain, booking.is_firm = not self.is_guess, True
         if self.is_for_rule:
             booking.charged = booked
             return booking
-        booking.kept = least(
-            booked if is_guess else subtract(booked, self._freed[site]), site.spare
-        )
+        missing = booked if self.is_guess else subtract(booked, self._freed[site])
+        booking.kept = least(missing, beside_gpus(self._wait.contender, site.agent, site.spare))
         booking.charged = dict(booking.kept)
         booking.slack = {name: m - booked.get(name, 0) for name, m in self._rooms[site].items()}
         return booking
 
 
-def _releases(
-    model: Model, wait: Wait, sites: Sequence[Site], horizon_s: float, *, counts_on_all: bool
-) -> Iterator[_Release]:
+def _releases(model: Model, sites: Sequence[Site], gave_up_s: float) -> Iterator[_Release]:
     """Yield the expected task exits that a booking may wait for.
 
     A task without a time limit is assumed to be halfway through its run. Such a task is left out if
-    it is older than `horizon_s`, unless `counts_on_all` is set.
+    it was running at `gave_up_s`, because it has already outlasted one booking.
     """
     now_s = model.now_s
     for site in sites:
@@ -277,18 +284,15 @@ def _releases(
         for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
             if task.short or task.unit.service or (stopped and task in stopped):
                 continue
-            age_s = now_s - task.since_s
             if task.until_s < math.inf:
-                yield _Release((_CERTAIN, task.until_s), task, site)
-            elif age_s <= horizon_s or counts_on_all:
-                is_own = age_s <= horizon_s and wait.keeps_booking and agent_id in wait.agents
-                # The age is infinite if an agent on an older mesos-py release did not report the
-                # task's start time.
-                end_s = now_s + (age_s if age_s < math.inf else 0.0)
-                yield _Release((_GUESS_ON_OWN_AGENT if is_own else _GUESS, end_s), task, site)
+                yield _Release(task.until_s, False, task, site)
+            elif task.since_s >= gave_up_s:
+                # An agent of an older release may not have reported the task's start time.
+                age_s = now_s - task.since_s if task.since_s > -math.inf else 0.0
+                yield _Release(now_s + age_s, True, task, site)
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
-                yield _Release((_CERTAIN, now_s), unit.first, site)
+                yield _Release(now_s, False, unit.first, site)
 
 
 def _placed(model: Model, site: Site) -> Iterator[Tenant]:

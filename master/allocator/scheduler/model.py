@@ -96,12 +96,10 @@ class Model:
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
 
-    def sites_for(
-        self, wait: Wait, agent_ids: Iterable[str], *, with_surplus: bool = False
-    ) -> list[Site]:
+    def sites_for(self, wait: Wait, agent_ids: Iterable[str]) -> list[Site]:
         """Return the `Site` of each given agent that, if empty, could run a task of `wait`."""
         found, reservations = [], self.rules.reservations
-        is_suitable = partial(can_host, wait.contender, wait.need, with_surplus=with_surplus)
+        is_suitable = partial(can_host, wait.contender, wait.need)
         for agent_id in agent_ids:
             agent = self._agents.get(agent_id)
             if agent is not None and is_suitable(agent, reservations):
@@ -151,6 +149,9 @@ class Model:
     def ends_s(self, wait: Wait) -> float:
         """Return the latest time at which a task of `wait` would end if it started now."""
         return self.now_s + (wait.need.max_task_s or math.inf)
+
+    def placed_count(self, wait: Wait) -> int:
+        return len(self._placed.get(wait, ()))
 
     def room(self, wait: Wait, site: Site, *, coming: bool = False) -> Quantities:
         """Return the resources that a task of `wait` could take on an agent, ignoring quota.
@@ -263,7 +264,7 @@ class Model:
         # The free resources may already fall short of the unmet guarantees. A preemption only moves
         # resources between frameworks and does not worsen that deficit, so tolerate the deficit.
         deficit = wait.deficit if wait.paid else self.deficit if coming else {}
-        if wait.paid and not wait.need.gang and len(self._placed.get(wait, ())) >= wait.paid:
+        if wait.paid and not wait.need.gang and self.placed_count(wait) >= wait.paid:
             # This task is beyond the number that was preempted for (`wait.paid`). It may not rely
             # on the deficit recorded at that preemption, because the deficit may have shrunk since.
             deficit = least(deficit, self.deficit) if coming else {}
@@ -336,6 +337,8 @@ class Model:
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept)
         booking.is_backfill, booking.is_borrowing = is_backfill or is_borrowing, is_borrowing
+        if leaving := self.policy.displaced.get(wait):
+            booking.replaces = leaving[self.placed_count(wait) :][:1]
         for bookings in (self.bookings, site.placed, self._placed.setdefault(wait, [])):
             bookings.append(booking)
             self._undo.append(bookings.pop)

@@ -1,8 +1,8 @@
 """The order in which a scheduling pass serves waiting tasks.
 
 At each level of the share tree, the sibling that is furthest below its share goes first, and the
-longest wait breaks ties. A user's own work goes by priority, then services before batch work, and
-then by age.
+longest wait breaks ties. A user's own work goes by priority, then services and interactive work
+before batch work, and then by age.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Order:
         children: dict[_Entry, list[_Entry]] = {}
         for item in items:
             contender = item.contender if isinstance(item, Wait) else item
-            since_s = min(item.since_s, item.inherited_s) if isinstance(item, Wait) else math.inf
+            since_s = item.since_s if isinstance(item, Wait) else math.inf
             *above, framework = shares.path(contender.framework_id, contender.role)
             parent = self._root
             for node in above:

@@ -9,17 +9,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Hashable, Iterable, Sequence
-from itertools import islice
 from operator import attrgetter
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
-from master.allocator.quantities import covers, scaled, withhold
+from master.allocator.quantities import scaled, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler import topology
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.entitlement import (
-    could_preempt_at_once,
     units_within_guarantee,
     units_within_share,
 )
@@ -40,10 +38,6 @@ from master.allocator.scheduler.waits import Wait
 _MAX_PLACED: Final = 2000
 # The maximum number of higher-ranked frameworks that `_is_wanted` checks for each placement.
 _MAX_EARLIER: Final = 8
-# A user counts as starving after waiting for at least _MIN_STARVING_S. A scheduling pass serves up
-# to _MAX_STARVING such users ahead of the fair-share order.
-_MIN_STARVING_S: Final = 3600.0
-_MAX_STARVING: Final = 8
 
 
 class Pass:
@@ -80,33 +74,39 @@ class Pass:
     def run(self) -> None:
         """Serve all waiting tasks.
 
-        Work for which tasks were already preempted comes first. Next come advance reservations,
-        guarantees, work with a future booking, and starving users. The remaining work is served in
-        fair-share order, and work beyond its fair share comes last.
+        Work for which tasks were already preempted comes first. Next come services that a drain
+        displaces, advance reservations, guarantees and work with a future booking. The remaining
+        work is served in fair-share order.
         """
         waits = self._policy.waits
+        self._count_displaced(-1)
         # Confirm the oldest preemptions first, so that newer requests cannot take the resources
         # that those preemptions free.
         for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
             self._confirm(wait)
+        for wait, leaving in self._policy.displaced.items():
+            while (count := len(leaving) - self.model.placed_count(wait)) > 0:
+                if not self._serve(wait, count, count, is_firm=True):
+                    break
+        self._count_displaced(1)
         self._serve_reservations()
         self._serve_guarantees()
-        holders = (each for each in waits if each.keeps_booking)
-        for wait in sorted(holders, key=attrgetter("booked_s", "turn")):
-            if self._serve_out_of_order(wait):
-                # Other work overtook `wait`, but `wait` keeps its booking's place in the queue.
-                self.verdicts[wait].keeps_booking = True
-        for wait in self._starving():
-            self._serve_out_of_order(wait)
+        self._serve_bookings()
         waiting = {wait.contender for wait in (*waits, *self._policy.impossible)}
         contenders = self._policy.roster.all_contenders()
         idle = (each for each in contenders if each.contending and each not in waiting)
         # Skip a framework that has all the tasks it declared and that declines offers.
         others = [each for each in idle if not (each.needs and each.declined)]
-        beyond_share = self._serve_in_order([*self._unserved(), *others], defers=True)
-        self._serve_in_order(beyond_share, defers=False)
+        self._serve_in_order([*self._unserved(), *others])
         if self.model.rules.has_rules:
             self.unbound = set(filter(self._is_allowed_unbound, self.unbound))
+
+    def _count_displaced(self, sign: int) -> None:
+        """Add or remove the quota of the draining instances whose successors are not placed."""
+        model = self.model
+        for wait, leaving in self._policy.displaced.items():
+            for task in leaving[model.placed_count(wait) :]:
+                model.charge(wait, model.site(task.agent_id), scaled(task.resources.scalars, sign))
 
     def _unserved(self) -> list[Wait]:
         return [wait for wait, each in self.verdicts.items() if each.left and not each.obstacle]
@@ -164,38 +164,50 @@ class Pass:
             allowed[wait] -= served
             order.advance(is_done=not served)
 
-    def _serve_out_of_order(self, wait: Wait) -> bool:
-        """Serve the next task or gang of `wait` ahead of the fair-share order.
+    def _serve_bookings(self) -> None:
+        """Serve the work that has booked a later start, in the order of the bookings."""
+        holders = [each for each in self._policy.waits if each.keeps_booking]
+        holders.sort(key=attrgetter("booked_s", "turn"))
+        # A small task that is still blocked has collected nothing, so it takes its turn in the
+        # ordinary order. The task must stay ahead of a later booking, though.
+        while holders and holders[-1].is_small and self._booker.is_smallest_waiting(holders[-1]):
+            if self._placer.fits(holders[-1]):
+                break
+            holders.pop()
+        for holder in holders:
+            verdict = self.verdicts[holder]
+            is_unserved = verdict.left == holder.count and not verdict.obstacle
+            if is_unserved and not self._hand_over(holder):
+                self._serve(holder, 1, verdict.left, is_firm=True)
 
-        If other work has the right to overtake `wait`, serve that work instead and return true.
+    def _hand_over(self, holder: Wait) -> bool:
+        """Serve the work that precedes a booking. Return whether that work has taken its place.
+
+        Such work belongs to the same user, or has a higher priority under the priority allocator.
+        A service or an interactive task starts without costing `holder` its place.
         """
-        verdict = self.verdicts[wait]
-        if verdict.left < wait.count or verdict.obstacle:
-            return False
-        passing = [other for other in self._policy.waits if self._passes_booking(other, wait)]
-        if not passing:
-            self._serve(wait, 1, verdict.left, is_firm=True)
-            return False
-        # Serve one of the overtaking requests now. If the resources were left to the normal order,
-        # they could go to a request that has no right to overtake.
-        unblocked = (each for each in passing if not self.verdicts[each].obstacle)
-        first = Order(self._policy, unblocked).first()
-        if isinstance(first, Wait):
-            self._serve(first, 1, self.verdicts[first].left)
-        return True
-
-    def _starving(self) -> list[Wait]:
-        """Return the top-ranked `Wait` of each starving user, the longest-waiting user first.
-
-        The fair-share order may never reach such a user, because other users can keep the role's
-        usage high.
-        """
-        firsts: dict[tuple[str, str], Wait] = {}
-        for wait in sorted(self._policy.waits, key=attrgetter("since_s")):
-            known = firsts.get(wait.contender.owner)
-            if not wait.is_guess and (known is None or wait.rank > known.rank):
-                firsts[wait.contender.owner] = wait
-        return list(islice(filter(self._is_starving, firsts.values()), _MAX_STARVING))
+        policy, mine, agents = self._policy, holder.contender, self._policy.agents_for(holder)
+        order = Order(
+            policy,
+            (
+                each
+                for each in self._unserved()
+                if each.contender.owner == mine.owner
+                or policy.ranking.outranks(each.contender, mine)
+                if policy.agents_for(each) & agents
+            ),
+        )
+        while isinstance(wait := order.first(), Wait) and wait is not holder:
+            verdict = self.verdicts[wait]
+            if wait.kind in self._blocked:
+                verdict.block_like(self._blocked[wait.kind])
+            elif self._placer.fits(holder) or not self._has_room_elsewhere(wait):
+                served = self._serve(wait, 1, verdict.left, is_firm=True)
+                is_extra = (wait.need.service or wait.need.interactive) and not verdict.left
+                if (served and not is_extra) or (verdict.keeps_booking and not verdict.is_small):
+                    return True
+            order.advance(is_done=True)
+        return False
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
         """Return the agent pools where `wait` has unused ownership, under a reclaim-first plan.
@@ -208,69 +220,21 @@ class Pass:
         pools = policy.pools_for(wait.contender)
         return [pool for pool in pools if units_within_guarantee(policy, wait, [pool])]
 
-    def _passes_booking(self, other: Wait, holder: Wait) -> bool:
-        """Return whether `other` may overtake `holder`, which has a future booking.
-
-        `other` goes first if it could preempt `holder`'s tasks as soon as they started, or if past
-        usage ranks `other` higher.
-        """
-        policy = self._policy
-        if not (self.verdicts[other].left and policy.agents_for(other) & policy.agents_for(holder)):
-            return False
-        if policy.ranking.outranks(other.contender, holder.contender):
-            return True
-        if other.contender.owner == holder.contender.owner:
-            return other.rank > holder.rank or other.resumes_before(holder)
-        if could_preempt_at_once(self.model, other, holder):
-            return True
-        return self._has_used_less(other, holder)
-
-    def _has_used_less(self, other: Wait, holder: Wait) -> bool:
-        """Return whether `other` may overtake the booking of `holder` because of lower past usage.
-
-        This applies only if the task or gang of `other` is at least as large as the booked one.
-
-        Suppose that a light user is running on the resources when a heavy user books them. The
-        heavy user ranks first only because it holds nothing at that moment. Without this rule, the
-        two users would alternate regardless of their past usage.
-        """
-        policy = self._policy
-        if not policy.roster.past or self._is_starving(holder):
-            return False
-        booked = scaled(holder.size, holder.together)
-        if not covers(scaled(other.size, other.together), booked):
-            return False
-        return Order(policy, (holder, other)).first() is other and self._placer.fits(other)
-
-    def _is_starving(self, wait: Wait) -> bool:
-        patience_s = max(self._policy.options.fair_share_wait_s, _MIN_STARVING_S)
-        return max(wait.since_s, wait.served_s) <= self.model.now_s - patience_s
-
-    def _serve_in_order(self, items: Iterable[Item], *, defers: bool) -> list[Wait]:
-        """Serve the items in fair-share order, one task or gang at a time.
-
-        If `defers` is set, requests that fit but exceed their fair share are returned unserved. If
-        their tasks started now, work within its fair share could preempt them straight away.
-        """
-        order, deferred = Order(self._policy, items), list[Wait]()
+    def _serve_in_order(self, items: Iterable[Item]) -> None:
+        """Serve the items in fair-share order, one task or gang at a time."""
+        order = Order(self._policy, items)
         while (item := order.first()) is not None:
-            is_done, has_rivals = True, order.size + len(deferred) > 1
+            is_done = True
             if isinstance(item, Contender):
                 self._earlier.append(item)
             elif (same := self._blocked.get(item.kind)) is not None:
                 self.verdicts[item].block_like(same)
-            elif defers and has_rivals and self._is_beyond_share(item) and self._placer.fits(item):
-                deferred.append(item)
             elif item.need.gang or len(self.model.bookings) < _MAX_PLACED:
                 verdict = self.verdicts[item]
-                count = 1 if has_rivals or self._earlier else _MAX_PLACED
+                count = 1 if order.size > 1 or self._earlier else _MAX_PLACED
                 served = self._serve(item, count, verdict.left)
                 is_done = not (served and verdict.left)
             order.advance(is_done=is_done)
-        return deferred
-
-    def _is_beyond_share(self, wait: Wait) -> bool:
-        return units_within_share(self._policy, wait) < wait.together
 
     # --- One need --------------------------------------------------------------------------------
 
@@ -308,7 +272,9 @@ class Pass:
         model, verdict, is_gang = self.model, self.verdicts[wait], wait.need.gang
         mark, first = model.mark(), len(model.bookings)
         verdict.is_guaranteed = units_within_guarantee(self._policy, wait) >= wait.together
-        is_entitled = verdict.is_guaranteed or not self._is_beyond_share(wait)
+        is_entitled = (
+            verdict.is_guaranteed or units_within_share(self._policy, wait) >= wait.together
+        )
         try:
             if wait.together > 1 and not pools and not self._placer.may_fit(wait):
                 verdict.is_entitled = is_entitled

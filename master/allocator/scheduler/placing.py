@@ -119,7 +119,7 @@ class Placer:
         """Yield the agents to try. For a service, revisit each agent that accepted an instance."""
         model, again = self._model, deque[Site]()
         agent_ids = self._agent_ids(wait, pools, seen, is_sorted=True)
-        sites = (s for each in agent_ids for s in model.sites_for(wait, [each], with_surplus=True))
+        sites = (s for each in agent_ids for s in model.sites_for(wait, [each]))
         while (site := next(sites, None) or (again.popleft() if again else None)) is not None:
             before = len(site.placed)
             yield site
@@ -132,7 +132,8 @@ class Placer:
         """Yield the agents that may fit a task of `wait`, with previously booked agents first."""
         policy, size = self._model.policy, wait.need.resources
         full = self._full.setdefault(size, set())
-        masks = policy.agents_for(wait), policy.reach.surplus_for(wait.contender, wait.need)
+        usable, with_gpus = policy.agents_for(wait), policy.reach.with_gpus
+        masks = (usable & ~with_gpus, usable & with_gpus) if with_gpus else (usable,)
         chosen = pools or policy.pools_for(wait.contender)
         for agents in filter(None, (mask & pool.agents for mask in masks for pool in chosen)):
             known = (each for each in wait.agents if policy.reach.has(agents, each))

@@ -14,15 +14,17 @@ from functools import cached_property
 from typing import NamedTuple, Protocol
 
 from master.allocator.needs import allocated
-from master.allocator.quantities import Quantities, add, covers, whole
+from master.allocator.quantities import Quantities, add, covers, subtract, whole
 from master.allocator.roles import Contender, Roster
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.demand import Want, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
-from mesos_py.allocation import AllocatorOptions, ClusterView
+from mesos_py.allocation import AllocatorOptions, ClusterView, Tenant
 from mesos_py.policy import ancestors, is_under
+from mesos_py.resources import vector
+from mesos_py.resources.gpu_surplus import kept_for_gpus
 
 
 class FrameworkRole(Protocol):
@@ -46,6 +48,8 @@ class Cause(Enum):
     OWN_WORK = auto()
     # The victim uses resources that an advance reservation holds for the waiting role.
     RESERVATION = auto()
+    # The waiting task replaces a service instance on a draining agent.
+    DRAIN = auto()
 
 
 _WHY = {
@@ -54,6 +58,7 @@ _WHY = {
     Cause.PRIORITY: "which has a higher priority",
     Cause.OWN_WORK: "which runs more important work of the same user",
     Cause.RESERVATION: "whose role has an advance reservation on the agent",
+    Cause.DRAIN: "whose service must leave an agent that is being drained",
 }
 
 
@@ -112,6 +117,7 @@ class Policy:
         waits: The waiting requests that could start on an empty cluster. Only these count as
             demand.
         impossible: The waiting requests that could never start.
+        displaced: For a waiting service, the instances on draining agents that it replaces.
         is_paused: Whether preemption is suspended.
         allows_loans: Whether short tasks may borrow the CPUs of running tasks.
         is_hurried: Whether `Terms.is_prompt` is set for some role.
@@ -145,15 +151,33 @@ class Policy:
         self.impossible: list[Wait] = []
         for wait in waits:
             (self.waits if self.could_start(wait) else self.impossible).append(wait)
+        self.displaced = self._find_displaced()
         self.pools = self._make_pools()
+
+    def _find_displaced(self) -> dict[Wait, list[Tenant]]:
+        found: dict[Wait, list[Tenant]] = {}
+        for agent in sorted(self.reach.draining, key=lambda each: each.evacuate_s):
+            for task in (each for each in self.view.tenants(agent.agent_id) if each.unit.service):
+                successors = (w for w in self.waits if w.need.service and w.serves(task))
+                if wait := next((w for w in successors if len(found.get(w, ())) < w.count), None):
+                    found.setdefault(wait, []).append(task)
+        return found
 
     def _make_pools(self) -> list[Pool]:
         agents, holdings = self.reach.everywhere, holdings_of(self.roster, self.view)
+        for wait, tasks in self.displaced.items():
+            leaving = vector.total(task.resources for task in tasks).scalars
+            holdings[wait.contender] = subtract(holdings.get(wait.contender, {}), leaving)
         waiting = self._waiting_wants(agents, holdings)
         tree = _tree(self.options, self.roster, self.reach, holdings, waiting)
         for role, amounts in self._reserved.items():
             tree.role_path(role)[-1].reserved = amounts
-        _divide(self.options, tree, with_past=True)
+        kept: Quantities = {}
+        if self.reach.with_gpus and not all(wait.contender.gpu_capable for wait in self.waits):
+            # What is kept for GPUs that nobody wants is in nobody's share.
+            total = self.reach.capacity(self.reach.with_gpus)
+            kept = kept_for_gpus(total, max(0, total.get("gpus", 0) - tree.root.demand("gpus")))
+        _divide(self.options, tree, subtract(tree.capacity, kept), with_past=True)
         return [Pool("", agents, tree)]
 
     def _waiting_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
@@ -165,7 +189,7 @@ class Policy:
 
     def could_start(self, wait: Wait) -> bool:
         """Return whether the next task or gang of `wait` could start on an empty cluster."""
-        if not self.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
+        if not self.reach.can_fit(wait.contender, wait.need, wait.together):
             return False
         role = wait.contender.role
         if role not in self._ceilings:
@@ -291,8 +315,10 @@ def _tree(
     return tree
 
 
-def _divide(options: AllocatorOptions, tree: ShareTree, *, with_past: bool) -> None:
-    amounts = tree.capacity if options.fair_guarantee else dict.fromkeys(tree.capacity, 0)
+def _divide(
+    options: AllocatorOptions, tree: ShareTree, total: Quantities, *, with_past: bool
+) -> None:
+    amounts = {name: total.get(name, 0) if options.fair_guarantee else 0 for name in tree.capacity}
     tree.divide(tree.root, amounts, with_past=with_past)
 
 
@@ -302,10 +328,10 @@ def least_shares(
     """Return the shares that would apply if every active framework wanted all that it can use.
 
     These shares do not change with demand, so the master reports them to schedulers as guaranteed.
-    A scarce resource is divided only among the frameworks that hold it, need it or have it
-    guaranteed.
+    GPUs and other scarce resources are divided only among the frameworks that hold them, need them
+    or have them guaranteed.
     """
-    wants = []
+    wants, scarce = [], {"gpus", *options.unfair}
     for one in roster.all_contenders():
         with suppress(Exception):  # The allocation cycle reports unreadable records.
             used = _held_names(view, one)
@@ -314,9 +340,10 @@ def least_shares(
                 used.update(name for need in one.needs for name in need.resources.scalars)
                 used.update(n for r in ancestors(one.role) for n in roster.tree[r].policy.guarantee)
                 capacity = reach.capacity(mask).items()
-                amounts = {n: m for n, m in capacity if n in used or n not in options.unfair}
+                amounts = {n: m for n, m in capacity if n in used or n not in scarce}
                 wants.append(Want(one, mask, amounts))
-    _divide(options, tree := _tree(options, roster, reach, {}, wants), with_past=False)
+    tree = _tree(options, roster, reach, {}, wants)
+    _divide(options, tree, tree.capacity, with_past=False)
     return tree
 
 

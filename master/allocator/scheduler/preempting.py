@@ -6,8 +6,7 @@ import math
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from master.allocator.needs import ORDINARY
-from master.allocator.scheduler.entitlement import may_round_up
+from master.allocator.scheduler.entitlement import is_below_share
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool, Spent
 from master.allocator.scheduler.reach import Mask
@@ -186,13 +185,16 @@ class Preemptor:
         if verdict.is_entitled and len(survey.agent_ids) < mask.bit_count():
             self.budget.is_exceeded = True
         if (
-            wait.rank > ORDINARY
+            wait.need.priority > 0
+            or wait in policy.displaced
             or policy.options.preempt
             or wait.contender.owner in survey.yielding
         ):
             return survey.agent_ids
         if not verdict.is_entitled:
-            return survey.with_cheap_work if survey.yielding and may_round_up(policy, wait) else ()
+            return (
+                survey.with_cheap_work if survey.yielding and is_below_share(policy, wait) else ()
+            )
         ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
         if takes_any_age or verdict.is_guaranteed:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from itertools import compress
 from typing import Final, TypeAlias, TypeVar
 
-from master.allocator.placement import exclusion, usable_by
+from master.allocator.placement import capacity_for, exclusion
 from master.allocator.quantities import Quantities, add, count_fitting, covers
 from master.allocator.reservations import Reservations
 from master.allocator.roles import Contender, Roster
@@ -38,11 +38,12 @@ class Reach:
     """A snapshot of the active agents that caches the result of each query."""
 
     def __init__(
-        self, agents: Iterable[AgentRow], reservations: Reservations, on_failure: OnFailure
+        self, agents: Collection[AgentRow], reservations: Reservations, on_failure: OnFailure
     ) -> None:
         self._on_failure = on_failure
         self.reservations = reservations
         self._agents = [agent for agent in agents if agent.active]
+        self.draining = [agent for agent in agents if agent.evacuate_s < math.inf]
         self.everywhere: Mask = (1 << len(self._agents)) - 1
         self._masks: dict[Hashable, Mask] = {}
         self._capacities: dict[Mask, Quantities] = {}
@@ -54,20 +55,21 @@ class Reach:
         self._by_owner: dict[str, Mask] | None = None
         totals = {id(agent.total): agent.total for agent in self._agents}.values()
         self.has_reserved = any(total.has_reserved for total in totals)
-        self._has_gpus = any("gpus" in total.plain.scalars for total in totals)
+        self.with_gpus: Mask = 0
+        if any("gpus" in total.plain.scalars for total in totals):
+            self.with_gpus = self.select("gpus", lambda a: "gpus" in a.total.plain.scalars)
         self._smallest = {
             name: min(total.scalars.get(name, 0) for total in totals)
             for name in next((total.scalars for total in totals), ())
         }
 
-    def of_contender(self, contender: Contender, *, with_surplus: bool = False) -> Mask:
+    def of_contender(self, contender: Contender) -> Mask:
         """Return the agents that the framework may use in its role. See `exclusion`."""
-        with_surplus &= contender.uses_gpu_surplus
-        key = "framework", contender.gpu_capable or with_surplus, contender.constraint
+        key = "framework", contender.gpu_capable or contender.uses_gpu_surplus, contender.constraint
 
         def may_use(agent: AgentRow) -> bool:
             is_allowed = contender.allows(agent.agent_id, agent.host)
-            code = exclusion(contender, agent, _NO_RESERVATIONS, with_surplus=with_surplus)
+            code = exclusion(contender, agent, _NO_RESERVATIONS)
             return is_allowed and not code
 
         try:
@@ -77,9 +79,9 @@ class Reach:
             return 0
         return mask & self._of_role(contender.role) if self.reservations else mask
 
-    def of_need(self, contender: Contender, need: Need, *, with_surplus: bool = False) -> Mask:
+    def of_need(self, contender: Contender, need: Need) -> Mask:
         """Return the agents that, if empty, could run a task of `need`. See `can_host`."""
-        mask, size = self.of_contender(contender, with_surplus=with_surplus), need.resources
+        mask, size = self.of_contender(contender), need.resources
         if need.same and not need.same_is_preferred:
             mask &= self.select(
                 ("has", need.same), lambda a: a.host.value_of(need.same) is not None
@@ -89,18 +91,12 @@ class Reach:
             mask &= 0 if position is None else 1 << position
         if need.where:
             mask &= self.select(need.where, lambda a: need.where.allows(a.agent_id, a.host))
-        if size.ranges or size.sets or not covers(self._smallest, size.scalars):
+        on_surplus = bool(self.with_gpus) and not contender.gpu_capable
+        if on_surplus or size.ranges or size.sets or not covers(self._smallest, size.scalars):
             owner = (contender.role, contender.refines) if self.has_reserved else None
-            mask &= self.select(
-                (size, owner), lambda a: usable_by(contender, a.total).contains(size)
-            )
+            key = size, owner, on_surplus
+            mask &= self.select(key, lambda a: capacity_for(contender, a).contains(size))
         return mask
-
-    def surplus_for(self, contender: Contender, need: Need) -> Mask:
-        """Return the GPU agents whose surplus CPUs and memory a task without GPUs may use."""
-        if not (self._has_gpus and contender.uses_gpu_surplus) or "gpus" in need.resources.scalars:
-            return 0
-        return self.of_need(contender, need, with_surplus=True) & ~self.of_need(contender, need)
 
     def areas(self, attribute: str) -> Mapping[str, Mask]:
         """Group the agents by their value of an attribute, such as their rack."""
@@ -124,18 +120,9 @@ class Reach:
             mask |= self.of_need(contender, need)
         return mask
 
-    def can_fit(
-        self,
-        contender: Contender,
-        need: Need,
-        count: int,
-        within: Mask = -1,
-        *,
-        with_surplus: bool = False,
-    ) -> bool:
+    def can_fit(self, contender: Contender, need: Need, count: int, within: Mask = -1) -> bool:
         """Return whether `count` tasks would fit at once if the agents were empty."""
-        surplus = self.surplus_for(contender, need) if with_surplus else 0
-        mask = (self.of_need(contender, need) | surplus) & within
+        mask = self.of_need(contender, need) & within
         if not (need.same and not need.same_is_preferred) and mask.bit_count() >= count:
             return True
         return max(self.rooms(contender, need, mask).values(), default=0) >= count
@@ -148,11 +135,11 @@ class Reach:
         """
         same = "" if need.same_is_preferred else need.same
         owner = self.has_reserved and (contender.role, contender.refines)
-        key = mask, need.resources, need.per_agent, same, owner
+        key = mask, need.resources, need.per_agent, same, owner, contender.gpu_capable
         if key not in self._rooms:
             found = _remember(self._rooms, key, Counter())
             for agent in self.agents(mask):
-                count = count_fitting(usable_by(contender, agent.total), need.resources)
+                count = count_fitting(capacity_for(contender, agent), need.resources)
                 value = agent.host.value_of(same) if same else None
                 found[value] += min(count, need.per_agent or count)
         return self._rooms[key]

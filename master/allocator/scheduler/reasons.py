@@ -50,11 +50,6 @@ def describe(done: Pass, wait: Wait) -> str:
         agents = len({each.agent_id for each in bookings})
         where = "1 agent" if agents == 1 else f"{agents} agents"
         return f"it fits on {where}, and the framework has not used that room yet" if agents else ""
-    if not done.model.policy.reach.can_fit(wait.contender, wait.need, wait.together):
-        return (
-            "it can use only what busy GPUs leave of their agents' CPUs and memory, unless it asks "
-            "for a GPU or the master runs with --no-filter-gpu-resources (gpu-only)"
-        )
     parts = [
         _own_reservation(done, wait),
         *_blocked(done, wait, verdict),
@@ -84,7 +79,7 @@ def _borrowing_advice(verdict: Verdict) -> str:
 def _never(done: Pass, wait: Wait) -> str:
     """Name the rule that permanently blocks a task or gang, although it fits the agents."""
     policy = done.model.policy
-    if not policy.reach.can_fit(wait.contender, wait.need, wait.together, with_surplus=True):
+    if not policy.reach.can_fit(wait.contender, wait.need, wait.together):
         return ""
     for role in ancestors(wait.contender.role):
         for name, limit in policy.roster.tree[role].policy.limit.items():
@@ -129,11 +124,6 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     policy = done.model.policy
     if done.preemptor.settings.victim_policy is None:
         return "it waits for tasks to end, because the master runs with --revocation off"
-    if "surge" in verdict.refusals:
-        return (
-            "it waits for tasks to end, because a service that is up does not preempt its user's "
-            "long tasks for an update (raise its priority, or set update.unavailable)"
-        )
     users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
     capacity = policy.view.cluster_total()
     share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}

@@ -30,6 +30,7 @@ def calendar_of(done: Pass) -> Calendar:
             merged[key] = replace(each, state=state, kept=dict(each.kept))
         else:
             known.count += each.count
+            known.replaces = (*known.replaces, *each.replaces)
             known.is_firm |= each.is_firm
             known.is_borrowing |= each.is_borrowing
             add(known.kept, each.kept)
@@ -90,7 +91,7 @@ def notices_of(done: Pass) -> Iterator[Notice]:
             pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
             reason = policy.reason(pool, wait.contender, role, cause)
             grace_s = policy.terms(pool, role).grace_s
-            if cause is Cause.RESERVATION:
+            if cause in (Cause.RESERVATION, Cause.DRAIN):
                 reason, grace_s = Policy.reason(policy, pool, wait.contender, role, cause), None
             for task in unit.tasks:
                 yield Notice(task, wait.contender.framework_id, reason, grace_s)

@@ -4,36 +4,41 @@ The rules prevent preemption loops. In each case, the victim has no right to pre
 return:
 
 - For a guarantee, the victim is above its own guarantee, and the claimant stays within its own.
-- For a share, the victim is above its share, and the claimant stays within its own. If the victim
-  keeps its whole share, the claimant may exceed its own by a part of a task.
+- For a share, the victim is above its share, and the claimant stays within its own.
+- Preemptible work yields only to a claimant that stays below what the victim's user holds.
 - For priority and for a user's own work, the claimant ranks strictly higher.
 - For an advance reservation, the resources are closed to the victim.
+
+A claimant that was already waiting when a task started has had its turn in the queue. The task is
+therefore not cheap for that claimant, however young, and no rounding favours the claimant.
+Otherwise a backlog of small tasks would kill a large task each time that it started.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from master.allocator.needs import ORDINARY
-from master.allocator.quantities import add, dominant, least
+from master.allocator.quantities import add
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.entitlement import (
     has_room,
-    may_round_up,
     rivals_of,
     units_within_guarantee,
     units_within_share,
 )
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Pool
-from master.allocator.scheduler.shares import SHARE_TOLERANCE, Node
+from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
 
 # The reasons for preemption that apply even if the waiting work exceeds its fair share.
-_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION)
+_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.DRAIN)
+# Dominant shares that differ by less than this are equal.
+_EPSILON: Final = 1e-9
 
 
 def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
@@ -53,12 +58,12 @@ def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: b
     mine, theirs = mine[rivals], theirs[rivals]
     if not is_within or any(node.is_within_guarantee(task.resources.scalars) for node in theirs):
         return False
-    is_above = all(
-        node.running("cpus") + node.unused_below("cpus")
-        > node.protected_share("cpus") * SHARE_TOLERANCE
-        for node in theirs
-    )
-    return is_above and has_room(mine, wait)
+    return _exceeds_share(theirs, ["cpus"]) and has_room(mine, wait)
+
+
+def _exceeds_share(nodes: Sequence[Node], names: Collection[str]) -> bool:
+    """Return whether all nodes of a share-tree path have too much of one of the resources."""
+    return any(all(node.excess(name) for node in nodes) for name in names)
 
 
 class Right(NamedTuple):
@@ -116,15 +121,12 @@ class Claim:
         self._is_confirming = standing is None
         self._is_entitled = standing is None or standing.is_entitled
         self._is_guaranteed = standing is None or standing.is_guaranteed
-        # Whether another framework of the same user holds more than its part of the user's share.
-        self._has_own_rival = False
-        # Whether a preemption was allowed for a waiting task that only partly fits its user's fair
-        # share.
-        self._rounds_up = False
+        # The claimant's nodes that preemptible work has been found to yield to.
+        self._gainers: set[Node] = set()
         self.wake_s = math.inf
         self.obstacles: set[str] = set()
 
-    def may_take(self, causes: Iterable[Cause | None]) -> bool:
+    def may_take(self, causes: Collection[Cause | None]) -> bool:
         """Return whether one more waiting task may use the resources that its victims free.
 
         Victims can free more than the waiting user's fair share. The excess goes to the next
@@ -135,12 +137,8 @@ class Claim:
         if self._is_confirming or any(each in _BEYOND_SHARE for each in causes):
             return True
         if wait.need.gang:
-            return self._is_entitled
-        if self._has_own_rival:
-            paths = (pool.shares.path(*wait.contender.pair) for pool in policy.pools)
-            if any(path[-1].units_within_share(wait.size) for path in paths):
-                return True
-        if self._rounds_up and may_round_up(policy, wait):
+            return self._is_entitled or (bool(self._gainers) and Cause.SHARE in causes)
+        if any(node.is_short_of_share(wait.size) for node in self._gainers):
             return True
         return bool(units_within_share(policy, wait) or units_within_guarantee(policy, wait))
 
@@ -176,22 +174,21 @@ class Claim:
             return None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
-        fits = is_above and (self._is_entitled or is_same_user) and has_room(mine, wait)
-        rounds_up = (
-            is_above
-            and not (fits or is_same_user)
-            and self._can_round_up(unit, mine)
-            and self._is_above(unit, rivals, lacking, is_exact=True)
-        )
-        is_fair = (fits or rounds_up) and (
+        is_over = unit.rank < wait.rank if is_same_user else _exceeds_share(theirs, lacking)
+        if is_over and wait in policy.displaced and self._must_make_way(unit, pool):
+            return Right(Cause.DRAIN, is_last_resort=is_same_user)
+        is_within = (self._is_entitled or is_same_user) and has_room(mine, wait)
+        yields = unit.is_preemptible and self._yields(unit, pool, mine, theirs, lacking, is_within)
+        is_fair = (yields or (is_above and is_within)) and (
             policy.terms(pool, task.role).is_prompt
-            or policy.may_take_share(pool, wait, theirs[0], rounds_up=rounds_up)
+            or policy.may_take_share(pool, wait, theirs[0], rounds_up=yields)
         )
+        if is_fair and (yields or (is_same_user and unit.is_preemptible)):
+            self._gainers.add(mine[-1])
         if is_same_user:
-            return self._own_work(unit, pool, is_fair, is_same_framework=not theirs)
+            return self._own_work(unit, pool, Right(Cause.SHARE, not is_above) if is_fair else None)
         if not (is_fair and self._spares_service(unit) and self._is_ripe(unit, pool)):
             return None
-        self._rounds_up |= rounds_up
         is_next = self._is_next_of_owner(unit, lacking)
         # If `is_next` is false, the victim's user has lower-ranked tasks that should go first.
         # Those tasks may be of no use to the waiting work, so they shield a batch task only until
@@ -199,7 +196,7 @@ class Claim:
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
-        if is_allowed and self._is_due(unit, pool, wait.since_s if rounds_up else self._entitled_s):
+        if is_allowed and self._is_due(unit, pool, wait.since_s if yields else self._entitled_s):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
 
@@ -219,122 +216,108 @@ class Claim:
                 return True
         return False
 
-    def _can_round_up(self, unit: Unit, mine: Sequence[Node]) -> bool:
-        """Return whether a task that only partly fits its fair share may preempt `unit`.
+    def _must_make_way(self, unit: Unit, pool: Pool) -> bool:
+        """Return whether `unit` is batch work, and a drain has waited long enough for room."""
+        model, wait = self._model, self._wait
+        leaving = self._policy.displaced[wait][model.placed_count(wait) :]
+        if unit.first.unit.service or not leaving:
+            return False
+        is_late = self._has_come(model.site(leaving[0].agent_id).agent.evacuate_s)
+        return is_late and self._is_due(unit, pool, wait.since_s)
 
-        The unused part of a share is often smaller than one task. Without this rule, a user with an
-        endless supply of preemptible tasks would keep that part of every other user's share.
+    def _yields(
+        self,
+        unit: Unit,
+        pool: Pool,
+        mine: Sequence[Node],
+        theirs: Sequence[Node],
+        lacking: Collection[str],
+        is_within: bool,
+    ) -> bool:
+        """Return whether preemptible work yields, because the claimant would still hold less.
+
+        `mine` and `theirs` are the share-tree paths of both sides, from where they diverge.
         """
-        wait = self._wait
-        is_suitable = unit.is_preemptible and not wait.need.gang
-        return is_suitable and all(node.is_short_of_share(wait.size) for node in mine)
+        wait, capacity = self._wait, pool.shares.capacity
+        if not theirs:
+            return False
+        # Undo the members of the gang that the search has already placed.
+        placed = self._model.placed_count(wait) if wait.need.gang else 0
+        if not all(node.is_short_of_share(wait.size, placed) for node in mine):
+            return False
+        # Without this test, the victim could win the resources back for its fair share.
+        if not (is_within or _exceeds_share(theirs, lacking)):
+            return False
+        gained, kept = dict(mine[0].held), {name: theirs[0].running(name) for name in capacity}
+        add(gained, wait.size, wait.together - placed)
+        if is_earlier := self._has_had_turn(unit):
+            for task in unit.tasks:
+                add(kept, task.resources.scalars, -1)
+        lead = theirs[0].usage_of(kept, capacity) - mine[0].usage_of(gained, capacity)
+        return lead > (-_EPSILON if is_earlier else _EPSILON)
 
-    def _own_work(
-        self, unit: Unit, pool: Pool, is_fair: bool, *, is_same_framework: bool
-    ) -> Right | None:
-        """Return the right to preempt a task or gang of the waiting user, or None."""
-        wait, need = self._wait, self._wait.need
-        is_cheap = unit.is_preemptible and unit.rank == wait.rank
-        if need.surge and unit.rank == (need.priority, False) and not self._is_cheap(unit):
-            # The waiting task is an extra instance for a rolling update. The service is already
-            # running, so the update does not justify killing a long-running batch task.
-            self.obstacles.add("surge")
-            return None
-        if unit.rank < wait.rank or (is_cheap and is_same_framework and not need.preemptible):
+    def _own_work(self, unit: Unit, pool: Pool, fair: Right | None) -> Right | None:
+        """Return the right to preempt a task or gang of the waiting user, or None.
+
+        `fair` is the right that follows from sharing among the user's frameworks.
+        """
+        wait, need, task = self._wait, self._wait.need, unit.first
+        is_same_framework = task.framework_id == wait.contender.framework_id
+        is_cheap = unit.is_preemptible and unit.rank <= wait.rank
+        outranks = unit.rank < wait.rank or (is_same_framework and not need.preemptible)
+        right = fair if is_cheap else None
+        if task.unit.priority < need.priority or (is_cheap and outranks):
             # Do not preempt a task of the same `Need`, because an identical task would replace it.
-            is_twin = is_same_framework and unit.first.unit.need in ("", need.name)
-            right = None if is_twin else Right(Cause.OWN_WORK)
-        else:
-            evens_out = is_cheap and not is_fair and self._evens_out(unit, pool)
-            right = Right(Cause.SHARE, evens_out) if is_cheap and (is_fair or evens_out) else None
-            self._has_own_rival |= right is not None
+            right = None if wait.serves(task) else Right(Cause.OWN_WORK)
         # For a last-resort victim, start the preemption delay at the same time as for other users'
         # tasks. Otherwise the last resort would become eligible first, and would be chosen.
-        since_s = self._entitled_s if right and right.is_last_resort else wait.since_s
+        is_last = right and right.is_last_resort and self._is_entitled
+        since_s = self._entitled_s if is_last else wait.since_s
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
 
-    def _evens_out(self, unit: Unit, pool: Pool) -> bool:
-        """Return whether preempting `unit` balances two frameworks of the same user.
+    def _is_above(self, unit: Unit, rivals: slice, lacking: Collection[str]) -> bool:
+        """Return whether the user of `unit` can lose `unit` and keep about its fair share.
 
-        The victim's framework must keep at least as much as the waiting framework then holds. This
-        matters if the user cannot reach its fair share, for example because other users' tasks are
-        protected. The user's first framework would otherwise keep all of the user's resources.
-        """
-        wait, task, capacity = self._wait, unit.first, pool.shares.capacity
-        if not self._is_entitled or wait.need.gang:
-            return False
-        node = pool.shares.path(*wait.contender.pair)[-1]
-        mine = dict(node.held)
-        theirs = dict(self._model.path(pool, task.framework_id, task.role)[-1].held)
-        add(mine, wait.size)
-        add(theirs, task.resources.scalars, -len(unit.tasks))
-        is_enough = dominant(theirs, capacity) >= dominant(mine, capacity)
-        return is_enough and node.units_within_share(wait.size) > 0
+        It is enough that the user keeps its share of one of the `lacking` resources. Tasks are
+        indivisible, so the user may fall short by less than one task, if the task is preemptible
+        or the user keeps at least as much as the task holds.
 
-    def _is_above(
-        self, unit: Unit, rivals: slice, lacking: Collection[str], *, is_exact: bool = False
-    ) -> bool:
-        """Return whether the user of `unit` would still have its fair share after losing `unit`.
-
-        It is enough that the user keeps its share of one of the `lacking` resources.
-
-        Args:
-            rivals: The levels of the share tree at which the victim competes with the waiting work.
-            is_exact: Whether to forbid even the small shortfall that `_rounding` allows.
+        `rivals` are the levels of the share tree at which the victim competes with the claimant.
         """
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
             pool = self._policy.pool_of(each.agent_id)
             add(by_pool.setdefault(pool.name, (pool, {}))[1], each.resources.scalars)
+        sizes, may_round = task.resources.scalars, not self._has_had_turn(unit)
 
-        def keeps_share(name: str) -> bool:
-            for pool, amounts in by_pool.values():
-                path = self._model.path(pool, task.framework_id, task.role)
-                for node in path[rivals]:
-                    # Count only running tasks. A newly placed task may never start, so it must not
-                    # cause a running task to be killed.
-                    left = node.running(name) - amounts.get(name, 0)
-                    # A role's share includes its subroles' unused guarantees. Subtract those,
-                    # because the role's other tasks cannot use them.
-                    share = node.protected_share(name) * SHARE_TOLERANCE - node.unused_below(name)
-                    if is_exact and left + node.unused_below(name) < node.protected_share(name):
-                        return False
-                    if left + self._rounding(unit, name, left) <= share:
-                        return False
-            return True
+        def keeps_share(node: Node, name: str, lost: int) -> bool:
+            if may_round and (unit.is_preemptible or node.running(name) - lost >= sizes[name]):
+                return node.excess(name) > lost - sizes[name]
+            return node.excess(name) >= max(1, lost)
 
-        return any(keeps_share(name) for name in lacking if name in task.resources.scalars)
+        return any(
+            all(
+                keeps_share(node, name, amounts.get(name, 0))
+                for pool, amounts in by_pool.values()
+                for node in self._model.path(pool, task.framework_id, task.role)[rivals]
+            )
+            for name in lacking
+            if name in sizes
+        )
 
-    def _rounding(self, unit: Unit, name: str, left: int) -> int:
-        """Return how far below its fair share a user may fall by losing `unit` (exclusive).
-
-        Tasks are indivisible, so some shortfall must be allowed. `left` is the amount of the
-        resource that the user would keep.
-
-        The bound is normally the size of the victim or of the waiting task, whichever is smaller.
-        No shortfall is allowed if the user would keep nothing. With a looser bound, a backlog of
-        small tasks would kill a large task every time it started.
-
-        Work that began to wait after the victim started may use the victim's whole size as the
-        bound. The victim must then be preemptible, or no larger than the waiting task or `left`.
-        """
-        size, wanted = unit.first.resources.scalars[name], self._wait.size.get(name, 0)
-        is_later = self._wait.since_s >= unit.since_s
-        if is_later and (unit.is_preemptible or size <= max(left, wanted)):
-            return size
-        return min(size, wanted) if left > 0 else 1
-
-    def _is_cheap(self, unit: Unit) -> bool:
-        is_young = self._model.now_s - unit.since_s < CHEAP_S
-        return unit.is_preemptible or is_young or self._has_notice(unit)
+    def _has_had_turn(self, unit: Unit) -> bool:
+        """Return whether `unit` started from the queue while the claimant was already waiting."""
+        other = self._policy.roster.contender(unit.first.framework_id, unit.first.role)
+        return unit.since_s > self._wait.since_s and other is not None and bool(other.needs)
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether `unit` is cheap to preempt, or `--fair-share-wait` has elapsed."""
         terms = self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
-        is_ripe = self._is_cheap(unit) or self._has_waited()
+        is_young = self._model.now_s - unit.since_s < CHEAP_S and not self._has_had_turn(unit)
+        is_ripe = unit.is_preemptible or is_young or self._has_waited()
         return is_ripe and (not terms.min_run_s or self._has_come(unit.since_s + terms.min_run_s))
 
     def _has_waited(self) -> bool:
@@ -350,26 +333,18 @@ class Claim:
         return self._model.now_s >= time_s
 
     def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
-        """Return whether `unit` is next in line for preemption among its user's tasks.
-
-        The result is false if the user has enough lower-ranked work to lose instead. Preempting
-        `unit` would then cause a second kill, because the user would preempt that lower-ranked work
-        to restart `unit`.
-        """
+        """Return whether the user of `unit` has no less important work to lose first."""
         task, model = unit.first, self._model
         if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
             return True
         stopped = {(t.framework_id, t.task_id) for each in model.stopped for t in each.tasks}
         user = model.path(self._policy.pool_of(task.agent_id), task.framework_id, task.role)[-2]
-        lower: dict[str, int] = {}
-        for framework in user.children:
-            for other in model.units.of_framework(framework.key.name):
-                is_lower = other.role == task.role and rank_of(other) < unit.rank
-                if is_lower and (other.framework_id, other.task_id) not in stopped:
-                    add(lower, other.resources.scalars)
-        smaller = least(task.resources.scalars, self._wait.size)
-        enough = dict.fromkeys(smaller, 1) if task.unit.service else smaller
-        return not any(lower.get(name, 0) >= enough[name] for name in lacking if name in enough)
+        return not any(
+            rank_of(other) < unit.rank and any(name in other.resources.scalars for name in lacking)
+            for framework in user.children
+            for other in model.units.of_framework(framework.key.name)
+            if other.role == task.role and (other.framework_id, other.task_id) not in stopped
+        )
 
     def _spares_service(self, unit: Unit) -> bool:
         """Return whether a service keeps enough ready instances if batch work preempts `unit`."""

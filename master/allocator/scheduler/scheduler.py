@@ -206,6 +206,8 @@ class Scheduler:
             return False
         if not waits:
             return True
+        if any(wait.need.service for wait in waits) and self.reach_index.at(now_s).draining:
+            return False
         if any(wait.need.gang or wait.paid or wait.is_guess for wait in waits):
             return False
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
@@ -283,7 +285,6 @@ class Scheduler:
             view = done.model.policy.view
             self.notices.keep_only(view, {(n.task.framework_id, n.task.task_id) for n in notices})
             self.notices.give(notices)
-            self.waits.preempted((each.task for each in notices), now_s)
             if done.preemptor.is_round and (self.notices.new or units.agents_read > _MANY_AGENTS):
                 self._round_s = now_s + self.interval_s
             if self.victim_policy is not None:
@@ -302,13 +303,9 @@ class Scheduler:
         by_wait: dict[Wait, list[Booking]] = {}
         for booking in self.calendar:
             by_wait.setdefault(booking.wait, []).append(booking)
-        served = {
-            each.owner.owner for each in done.model.bookings if each.state is not State.FUTURE
-        }
         is_offer_due = now_s >= self._offered_s + self.interval_s
         self._offered_s = now_s if is_offer_due else self._offered_s
         for wait, verdict in done.verdicts.items():
-            wait.served_s = now_s if wait.contender.owner in served else wait.served_s
             bookings = by_wait.get(wait, [])
             placed = [each for each in bookings if each.state in _PLACED]
             freeing = sum(each.count for each in placed if each.state is State.FREEING)
@@ -325,8 +322,9 @@ class Scheduler:
             is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:
-                wait.turn = verdict.turn
-                wait.start_s = verdict.future.start_s if verdict.future.is_certain else -math.inf
+                wait.turn, wait.is_small = verdict.turn, verdict.is_small
+            if verdict.gives_up:
+                wait.gave_up_s, wait.booked_s = now_s, now_s if is_booked else math.inf
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
             offerable = [each for each in placed if each.is_offerable]

@@ -18,7 +18,7 @@ from typing import Final, Literal, NamedTuple
 from master.allocator import past_usage
 from master.allocator.plan.division import divide
 from master.allocator.plan.tree import RATIO_SCALE
-from master.allocator.quantities import Quantities, add, covers, dominant, least, times_in
+from master.allocator.quantities import Quantities, add, covers, dominant, least, subtract, times_in
 from master.allocator.roles import Roster
 from mesos_py.policy import DEFAULT_POLICY, ancestors, is_under
 
@@ -84,13 +84,30 @@ class Node:
         """Return how many more tasks of `size` fit within this node's fair share."""
         return times_in({n: self.share.get(n, 0) - self.held.get(n, 0) for n in size}, size)
 
-    def is_short_of_share(self, size: Quantities) -> bool:
-        """Return whether the node is below its fair share in every resource that `size` names."""
+    def is_short_of_share(self, size: Quantities, without: int = 0) -> bool:
+        """Return whether the node is below its fair share in every resource that `size` names.
+
+        `without` is a number of tasks of that size to leave out of the node's usage.
+        """
         return all(
-            self.held.get(name, 0) * SHARE_TOLERANCE + self.unused_below(name)
+            (self.held.get(name, 0) - without * milli) * SHARE_TOLERANCE + self.unused_below(name)
             < self.share.get(name, 0)
-            for name in size
+            for name, milli in size.items()
         )
+
+    def excess(self, name: str) -> int:
+        """Return how far the running tasks exceed the protected share of a resource, or 0.
+
+        Newly placed tasks may never start, so they must not get a running task killed. The unused
+        guarantees of subroles count as taken, because the role's other tasks cannot use them.
+        """
+        taken, share = self.running(name) + self.unused_below(name), self.protected_share(name)
+        return taken - share if taken > share * SHARE_TOLERANCE else 0
+
+    def usage_of(self, amounts: Quantities, capacity: Quantities) -> float:
+        """Return the weighted dominant share of `amounts`, beyond what a plan's consumer owns."""
+        owned = self.guarantee if self.key.kind == "consumer" else {}
+        return dominant(subtract(amounts, owned), capacity) / self.weight
 
     def units_within_guarantee(self, size: Quantities) -> int:
         """Return how many more tasks fit the guarantee, ignoring resources that it does not name.

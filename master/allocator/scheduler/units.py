@@ -240,9 +240,7 @@ class Units:
     def members_on(self, agent_id: str, wait: Wait) -> int:
         """Count the running tasks on an agent that appear to belong to the `Need` of `wait`."""
         return sum(
-            (task.framework_id, task.role) == wait.contender.pair
-            and task.unit.need in ("", wait.need.name)
-            and task.resources.scalars == wait.size
+            wait.serves(task) and task.resources.scalars == wait.size
             for task in self.tasks_on(agent_id)
         )
 

@@ -26,6 +26,8 @@ class Verdict:
         could_borrow: Whether the task could borrow CPUs now, if it had a short time limit.
         future: One of the per-agent bookings for a future start, if a start was booked.
         turn: The position of `future` among the future bookings of the pass.
+        is_small: Whether no running or waiting task is smaller than the booked task.
+        gives_up: Whether a booking of several agents has just lapsed.
         ahead: Another request's future booking, on agents that these tasks could use.
     """
 
@@ -42,6 +44,8 @@ class Verdict:
     future: Booking | None = None
     turn: int = 0
     keeps_booking: bool = False
+    is_small: bool = False
+    gives_up: bool = False
     ahead: Booking | None = None
 
     def block_like(self, same: Verdict) -> None:

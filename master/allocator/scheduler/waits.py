@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
@@ -17,10 +17,6 @@ from mesos_py.resources import Resources
 
 # How long the allocator ignores a `Need` after its framework has left booked resources unused.
 LAPSE_S: Final = 300.0
-
-# How long after a preemption notice the victim's `Need` can regain its place in the queue. The time
-# must cover the victim's kill grace period.
-_RESUME_S: Final = 3600.0
 
 # If a framework has many waiting `Need` entries that differ only by name, a scheduling pass
 # examines only this many. Later entries move up as earlier ones start.
@@ -54,7 +50,6 @@ class Wait:
         has_grown: Whether more tasks wait than at the last scheduling pass. If so, the framework's
             earlier declines are ignored.
         since_s: When the master first saw the tasks waiting.
-        served_s: When any task of the same user was last placed while this entry was waiting.
         entitled_s: Since when the tasks have been blocked despite being within their fair share.
         paid: The number of waiting tasks for which other tasks were preempted.
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
@@ -63,15 +58,13 @@ class Wait:
             preemption. The `paid` tasks may start despite this shortfall.
         booked_s: When a future start was booked. The value is kept until a task starts.
         turn: The position of that booking in the last pass, which breaks ties in `booked_s`.
-        start_s: The booked start time, if time limits make it certain.
+        is_small: Whether no running task was smaller than the booked task. See `future`.
+        gave_up_s: When a booking of several agents lapsed because it had waited too long.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of the last bookings. They are tried first, to keep bookings stable.
         behind: The names of equivalent needs that are queued behind this one and not examined.
-        position: The index of this entry among its framework's entries, in the order declared.
-        is_resuming: Whether this entry began to wait because its tasks were preempted.
-        inherited_s: For a resuming entry, the earliest `since_s` of the entries that it precedes.
     """
 
     contender: Contender
@@ -81,7 +74,6 @@ class Wait:
     since_s: float
     is_guess: bool = False
     has_grown: bool = True
-    served_s: float = -math.inf
     entitled_s: float = math.inf
     paid: int = 0
     preempted_s: float = math.inf
@@ -89,15 +81,13 @@ class Wait:
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf
     turn: int = 0
-    start_s: float = -math.inf
+    is_small: bool = False
+    gave_up_s: float = -math.inf
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
     agents: Collection[str] = ()
     behind: Sequence[str] = ()
-    position: int = 0
-    is_resuming: bool = False
-    inherited_s: float = math.inf
 
     @property
     def size(self) -> Quantities:
@@ -127,10 +117,10 @@ class Wait:
         """A key shared by interchangeable requests. If one is blocked, the others are skipped."""
         return self.contender, _kind_of(self.need, self.count)
 
-    def resumes_before(self, other: Wait) -> bool:
-        """Return whether this is preempted work that its framework declared ahead of `other`."""
-        is_peer = self.contender is other.contender and self.rank == other.rank
-        return self.is_resuming and is_peer and self.position < other.position
+    def serves(self, task: Tenant) -> bool:
+        """Return whether a running task appears to belong to this entry's `Need`."""
+        is_own = (task.framework_id, task.role) == self.contender.pair
+        return is_own and task.unit.need in ("", self.need.name)
 
     def update(self, need: Need, count: int, covered: int) -> None:
         """Update the task counts, and clear the booking state of the tasks that have started."""
@@ -170,8 +160,6 @@ class Waits:
         self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
-        # (framework ID, role, need name) -> when a task of that need was last under notice.
-        self._preempted_s: dict[tuple[str, str, str], float] = {}
 
     def __iter__(self) -> Iterator[Wait]:
         return iter(self._waits.values())
@@ -207,22 +195,17 @@ class Waits:
                 found = _Unmet(inputs, _first_waiting(*inputs))
             self._unmet[contender] = found
             is_away = not (contender.contending or contender.watching)
-            own: list[Wait] = []
             for need, count, behind in found.waiting:
                 key = self._key(contender, need)
                 wait = before.pop(key, None)
                 if wait is None or now_s > wait.away_s + LAPSE_S:
                     wait, changed = Wait(contender, need, count, 0, now_s), True
-                    noticed_s = self._preempted_s.pop((*contender.pair, need.name), -math.inf)
-                    wait.is_resuming = now_s < noticed_s + _RESUME_S
                 changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
                 wait.update(need, count, need.count - count)
                 wait.behind = behind
                 wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
                 wait.has_grown &= contender not in self.declined
                 self._waits[key] = wait
-                own.append(wait)
-            _set_places(own)
         for contender, (need, launched) in guesses.items():
             key = self._key(contender, need)
             wait = before.pop(key, None) or Wait(contender, need, 0, launched, now_s, True, False)
@@ -237,27 +220,11 @@ class Waits:
             contender.launched[need_name] = contender.launched.get(need_name, 0) + 1
             add(self._expected.setdefault(contender, {}), amounts)
 
-    def preempted(self, tasks: Iterable[Tenant], now_s: float) -> None:
-        """Record the tasks under notice, so that their needs can regain their queue positions."""
-        if new := {(t.framework_id, t.role, t.unit.need): now_s for t in tasks if t.unit.need}:
-            known = self._preempted_s.items()
-            self._preempted_s = {key: at_s for key, at_s in known if now_s < at_s + _RESUME_S} | new
-
     def _key(self, contender: Contender, need: Need) -> _Key:
         position = 0
         while (key := (contender, need.name, need.resources, position)) in self._waits:
             position += 1
         return key
-
-
-def _set_places(waits: Sequence[Wait]) -> None:
-    """Set `position` and `inherited_s` of one framework's entries, given in the order declared."""
-    earliest_s: dict[Rank, float] = {}
-    for position, wait in reversed(list(enumerate(waits))):
-        wait.position, rank = position, wait.rank
-        earliest_s[rank] = min(earliest_s.get(rank, math.inf), wait.since_s)
-        if wait.is_resuming:
-            wait.inherited_s = earliest_s[rank]
 
 
 def _first_waiting(
@@ -286,4 +253,4 @@ def _kind_of(need: Need, count: int) -> Hashable:
     """Return a key that is equal for a framework's interchangeable `Need` declarations."""
     size = need.resources, count if need.gang else 1, need.max_task_s
     where = need.agent_id, need.where, need.per_agent, need.same, need.same_is_preferred
-    return size, where, need.priority, need.service, need.preemptible, need.surge
+    return size, where, need.priority, need.service, need.preemptible, need.interactive

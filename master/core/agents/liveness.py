@@ -348,6 +348,7 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
     if c.ledger.has(agent_id):
         c.ledger.remove_agent(agent_id)
     c.allocator.tell(alloc.AgentRemoved(agent_id))
+    c.count_gpu_agent(agent_id, None, now)
     c.recheck_earmarks(agent_id, now)
     c.review_calendar(now)
     c.request_allocation(now)

@@ -123,7 +123,7 @@ def _encode(c: Cluster, framework: Framework, agent: Agent, offer: Offer) -> byt
         or agent.unavailability is not None
         or offer.max_task_s is not None
         or c.plans.allocator is not None
-        or framework.wants_gpu_surplus
+        or "gpus" in agent.total.plain.scalars
     ):
         encoded += _optional_fields(c, framework, agent, offer).SerializeToString()
     return encoded

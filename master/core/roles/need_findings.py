@@ -20,7 +20,7 @@ from master.core.state.records import Framework
 from mesos_py.allocation import AgentRow, Need, Window
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
-from mesos_py.resources.gpu_surplus import kept_for_gpus
+from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
 
@@ -70,10 +70,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
     on_surplus = c.is_kept_to_gpu_surplus(framework) and "gpus" not in wanted.scalars
-    codes = {
-        agent.agent_id: exclusion(contender, agent, reservations, with_surplus=on_surplus)
-        for agent in agents
-    }
+    codes = {agent.agent_id: exclusion(contender, agent, reservations) for agent in agents}
     matching = [a for a in agents if allows(need, a) and contender.allows(a.agent_id, a.host)]
     if not matching:
         rules = (f"the ID {need.agent_id}" * bool(need.agent_id), need.where, contender.constraint)
@@ -112,7 +109,7 @@ def _why_no_room(
             return f"{wanted}, and there is room for {room} now"
         return _not_free(need.resources, list(free.values()))
     if on_surplus:
-        free = {agent.agent_id: _surplus(agent, free[agent.agent_id]) for agent in agents}
+        free = {agent.agent_id: surplus_of(agent.total, free[agent.agent_id]) for agent in agents}
         if _room(need, agents, free) < count:
             kept = "what is free is kept for the free GPUs of its agents (gpu-only)"
             return f"{wanted}, and {kept}; {_GPU_REMEDY}"
@@ -134,11 +131,6 @@ def _gang(need: Need) -> str:
     text += f", at most {need.per_agent} per agent" if need.per_agent else ""
     is_bound = need.same and not need.same_is_preferred
     return text + (f", on agents with one value of attribute {need.same!r}" if is_bound else "")
-
-
-def _surplus(agent: AgentRow, free: Resources) -> Resources:
-    kept = kept_for_gpus(agent.total.plain.scalars, free.scalars.get("gpus", 0))
-    return without(free, Resources({name: milli for name, milli in kept.items() if milli}))
 
 
 def _beside(agent: AgentRow, windows: Sequence[Window], free: Resources) -> Resources:

@@ -16,6 +16,7 @@ from typing import Final
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Needs
+from master.core.validation.task_checks import check_chargeable, check_task
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
@@ -25,6 +26,8 @@ from mesos_py.model.task_units import check_priority
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.launches import authorize_task, effective_user
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
@@ -39,11 +42,16 @@ def request(c: Cluster, framework: Framework, call: sched.Call.Request, now: Now
     """Replace all of the framework's requests, or reply with REFUSED and change nothing."""
     try:
         _check(framework, call)
+        for item in (each for each in call.requests if each.HasField("example")):
+            _check_example(c, framework, item)
     except MesosPyError as error:
         c.refuse_call(framework, sched.Call.REQUEST, error, now)
         return
     # Copy, because a submessage keeps its whole batch in memory.
     given = list(sched.Call.Request(requests=call.requests).requests)
+    framework.needs.has_example = any(item.HasField("example") for item in given)
+    for item in given:
+        item.ClearField("example")  # It may hold secrets, and others can view requests.
     framework.requests = given
     declared = [item for item in given if not item.waiting]
     if not declared and not framework.needs.declared:
@@ -79,6 +87,26 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
         role = item.role
         if (item.HasField("role") or not framework.roles) and role not in framework.roles:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
+
+
+def _check_example(c: Cluster, framework: Framework, item: pb.Request) -> None:
+    """Raise the error with which the master would refuse to launch the request's example."""
+    task, role = pb.TaskInfo(), item.role or next(iter(framework.roles), "")
+    task.CopyFrom(item.example)
+    task.task_id.value = "example-of-a-need"
+    del task.resources[:]
+    task.resources.extend(item.resources)
+    authorize_task(framework.caller, task, framework.info.user)
+    _, size, *_ = check_task(framework, task, task.agent_id.value, role, c.options.max_task_bytes)
+    if not task.HasField("executor"):
+        check_chargeable(size, role, c.policies)
+
+
+def _may_run_tasks(framework: Framework) -> bool:
+    """Return whether a framework may run tasks as its own user, or has shown another user."""
+    if framework.needs.has_example or framework.tasks or framework.caller.is_job:
+        return True
+    return framework.caller.may(Action.RUN_TASKS, effective_user(framework.info.user))
 
 
 def _check_placement(item: pb.Request) -> None:
@@ -140,7 +168,10 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
     state.accepted, state.reductions = [], []
     rows: list[alloc.Need] = []
     used: dict[str, dict[str, int]] = {}
-    for item in state.declared:
+    if not (is_allowed := _may_run_tasks(framework)) and state.declared:
+        user = effective_user(framework.info.user)
+        state.reductions.append(f"all needs dropped: the framework may not run tasks as {user!r}")
+    for item in state.declared if is_allowed else ():
         what = f"need {item.name!r}" if item.name else "a need"
         role = item.role or next(iter(framework.roles), "")
         if role not in framework.roles or role in framework.withdrawn_roles:

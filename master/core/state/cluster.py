@@ -378,8 +378,18 @@ class Cluster:
         if windows or self.windows.awaits_agents:
             self.review_calendar(now)
         capacity = self.capacity(agent)
-        row = AgentRow(agent.agent_id, agent.host, capacity, not why, why, reachable, windows)
+        row = AgentRow(
+            agent.agent_id,
+            agent.host,
+            capacity,
+            not why,
+            why,
+            reachable,
+            windows,
+            agent.halfway_s(now),
+        )
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
+        self.count_gpu_agent(agent.agent_id, "gpus" in agent.total.plain.scalars, now)
         if agent.agent_id in self.revocations.agents:
             self.revocations.touched.add(agent.agent_id)
         if agent.unavailability is not None or agent.draining:
@@ -411,12 +421,21 @@ class Cluster:
 
     def is_kept_to_gpu_surplus(self, framework: Framework) -> bool:
         """Return whether a framework may use only the surplus CPUs and memory of GPU agents."""
-        return framework.wants_gpu_surplus and self.options.filter_gpu_resources
+        if framework.is_gpu_capable or not self.options.filter_gpu_resources:
+            return False
+        return self.ledger.agent_kinds.all_have_gpus or framework.info.uses_gpu_surplus
+
+    def count_gpu_agent(self, agent_id: str, has_gpus: bool | None, now: Now) -> None:
+        """Record whether an agent has GPUs, or that it has left the cluster if `has_gpus` is None.
+
+        Frameworks without GPU support may use GPU agents while the cluster has no other agents.
+        """
+        if self.ledger.agent_kinds.put(agent_id, has_gpus):
+            for framework in self.frameworks.values():
+                self.publish_framework(framework, now)
 
     def framework_row(self, framework: Framework) -> FrameworkRow:
         """Describe a framework for the allocator."""
-        gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
-        gpu_capable = any(each.type == gpu for each in framework.info.capabilities)
         # Make no offers until the framework's owner record is durable. Otherwise another principal
         # could take over the tasks after a failover.
         is_owned = not self.owners.is_pending(framework.framework_id)
@@ -427,8 +446,8 @@ class Cluster:
             suppressed=framework.suppressed - framework.withdrawn_roles,
             active=framework.connected and not framework.silent and is_owned,
             silent=framework.silent,
-            gpu_capable=gpu_capable or not self.options.filter_gpu_resources,
-            uses_gpu_surplus=framework.info.uses_gpu_surplus,
+            gpu_capable=framework.is_gpu_capable or not self.options.filter_gpu_resources,
+            uses_gpu_surplus=self.is_kept_to_gpu_surplus(framework),
             min_free=framework.min_free,
             constraints=framework.constraints,
             priority=framework.info.priority,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from master.core.state.agent_kinds import AgentKinds
 from master.core.state.ledger import Ledger
 from master.core.state.records import Agent, Framework, Offer, Task
 from mesos_py.allocation import Tenant
@@ -33,6 +34,7 @@ class TenantLedger(Ledger):
         self._frameworks = frameworks
         self._offers = offers
         self._agents = agents
+        self.agent_kinds = AgentKinds()
 
     def offered_to(self, framework_id: str, role: str) -> dict[str, int]:
         found: dict[str, int] = {}

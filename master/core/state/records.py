@@ -376,6 +376,8 @@ class Needs:
     accepted: list[pb.Request] = field(default_factory=list)
     rows: tuple[Need, ...] = ()
     reductions: list[str] = field(default_factory=list)
+    # Whether the needs came with an example task, which the framework may launch.
+    has_example: bool = False
 
 
 @dataclass(slots=True)
@@ -454,8 +456,7 @@ class Framework:
     encoded_info: bytes = field(init=False, repr=False)
     multi_role: bool = field(init=False)
     refines: bool = field(init=False)
-    # Whether the framework sets `uses_gpu_surplus` and lacks the GPU_RESOURCES capability.
-    wants_gpu_surplus: bool = field(init=False)
+    is_gpu_capable: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.set_info(self.info)
@@ -466,8 +467,7 @@ class Framework:
         self.info, self.encoded_info = info, info.SerializeToString()
         self.multi_role = pb.FrameworkInfo.Capability.MULTI_ROLE in capabilities
         self.refines = pb.FrameworkInfo.Capability.RESERVATION_REFINEMENT in capabilities
-        is_capable = pb.FrameworkInfo.Capability.GPU_RESOURCES in capabilities
-        self.wants_gpu_surplus = info.uses_gpu_surplus and not is_capable
+        self.is_gpu_capable = pb.FrameworkInfo.Capability.GPU_RESOURCES in capabilities
 
     @property
     def connected(self) -> bool:
@@ -586,6 +586,8 @@ class Agent:
     unavailability: pb.Unavailability | None = None
     # Whether the agent is known to be in drain mode, in which it drops new tasks.
     drain_sent: bool = False
+    # The drain's deadline in nanoseconds, and the result of `halfway_s` for that deadline.
+    drain_halfway: tuple[int, float] = (0, math.inf)
     # The latest report since the agent last registered.
     network: pb.NetworkUsage | None = None
     # The version and status of the policy that the agent enforces, or None if it reports none.
@@ -639,6 +641,17 @@ class Agent:
         """Whether a drain is waiting for services to move, and has killed nothing yet."""
         has_deadline = self.drain is not None and self.drain.HasField("deadline")
         return has_deadline and self.draining and not self.drain_sent
+
+    def halfway_s(self, now: Now) -> float:
+        """Return when half of the time to a drain's deadline has passed, or infinity.
+
+        The time counts from when this master first saw the deadline.
+        """
+        if self.drain is None or not self.evacuating:
+            return math.inf
+        if (deadline_ns := self.drain.deadline.nanoseconds) != self.drain_halfway[0]:
+            self.drain_halfway = deadline_ns, now.monotonic_s + (deadline_ns / 1e9 - now.wall_s) / 2
+        return self.drain_halfway[1]
 
     @property
     def why_inactive(self) -> str:

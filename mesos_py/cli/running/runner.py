@@ -11,7 +11,7 @@ import signal
 import sys
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, cast
 
 from mesos_py.base.exit_codes import Exit, of_signal
@@ -38,11 +38,12 @@ from mesos_py.output.sink import Sink
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.avoidance import REVIEW_S, agent_sizes
 from mesos_py.scheduler.maintenance import MAINTENANCE_REFUSE_S, maintenance_in
+from mesos_py.scheduler.needs import MAX_BYTES
 from mesos_py.scheduler.outcomes import is_handed_back, is_maintenance
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.scheduler_pb2 import Call, Event
-from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
+from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskInfo, TaskStatus
 from mesos_py.wait_reasons import WaitingLine, main_reason
 
 CONNECT_S: Final = 10.0
@@ -238,6 +239,8 @@ class Runner:
                         self._on_result(event.commit_result)
                     case Event.REFUSED if event.refused.call == Call.WATCH_CELL:
                         self._info(f"retries may return to a failed agent: {event.refused.message}")
+                    case Event.REFUSED if event.refused.call == Call.REQUEST and not self._job.live:
+                        self._fail(event.refused.message, Exit.NOT_RUN)
                     case Event.REFUSED:
                         self._info(f"the master refused a call: {event.refused.message}")
                 if self._bar is not None:
@@ -362,7 +365,11 @@ class Runner:
 
     def _send_needs(self) -> None:
         self._needs_timer = None
-        self._client.request_resources((self._placement or self._job).needs())
+        needs, spec = (self._placement or self._job).needs(), self._job.spec
+        example = TaskInfo(command=spec.command, container=spec.container, health_check=spec.health)
+        if needs and example.ByteSize() < MAX_BYTES // 2:
+            needs = [replace(needs[0], example=example), *needs[1:]]
+        self._client.request_resources(needs)
 
     def _revive(self) -> None:
         self._declined_for = set(self._job.groups())

@@ -220,8 +220,8 @@ class SharedPlacement:
 
         Inactive agents are included, because they may return to service.
         """
-        agents = (agent for agent in view if role in agent.roles and not view.is_surplus(agent))
-        return {agent.id: for_role(agent.total, role, refines=True) for agent in agents}
+        agents = (agent for agent in view if role in agent.roles)
+        return {agent.id: for_role(view.capacity(agent), role, refines=True) for agent in agents}
 
     def _place_on(self, view: CellView) -> Transaction | None:
         job, options = self._job, self._options
@@ -286,18 +286,19 @@ class SharedPlacement:
         return self._describe_too_large(view, role, f"room for {room}")
 
     def _describe_too_large(self, view: CellView, role: str, supply: str) -> str:
-        closed = [agent for agent in view if role not in agent.roles or view.is_surplus(agent)]
+        closed = [agent for agent in view if role not in agent.roles]
         count = len(view.agents)
         where = f"the agents that it may use ({count - len(closed)} of {count})"
         text = f"{self._demand()}; {where} have {supply} when empty"
+        if any(map(view.is_surplus, view)):
+            text += ", because free GPUs keep half of the CPUs and memory for tasks with --gpus"
         if not closed:
             return text
         # List all possible causes, because the cell state does not say why an agent is excluded.
         rules = "do not match --host or are dedicated to another role"
         has_gpus = any(agent.total.plain.scalar("gpus") for agent in closed)
-        if has_gpus and not self._job.spec.each.scalar("gpus"):
-            idle = " while idle" if view.gpu_surplus_only else ""
-            rules = f"accept only tasks with --gpus{idle}, {rules}"
+        if has_gpus and not (view.gpu_surplus_only or self._job.spec.each.scalar("gpus")):
+            rules = f"accept only tasks with --gpus, {rules}"
         runtime = required_runtime(self._job.spec.container)
         if runtime and (lacking := sum(lacks_runtime(each.info, runtime) for each in closed)):
             further = f", {rules}" if lacking < len(closed) else ""

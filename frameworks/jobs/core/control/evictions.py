@@ -79,10 +79,7 @@ def _follow_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> No
     """Set `attempt.is_late` once half of the time until the agent's drain deadline has passed."""
     if attempt.drain is None or attempt.drain.deadline_s != deadline_s:
         attempt.drain = Drain(deadline_s, (s.now.wall_s + deadline_s) / 2)
-    is_late = attempts.is_due(s, job, attempt.drain.halfway_s, MAX_LEAD_S)
-    if is_late != attempt.is_late:
-        attempt.is_late = is_late
-        s.demand_changed(s.frameworks[attempt.framework_id])
+    attempt.is_late = attempts.is_due(s, job, attempt.drain.halfway_s, MAX_LEAD_S)
 
 
 def _must_withdraw(s: State, job: Job, attempt: Attempt, deadline_s: float) -> bool:

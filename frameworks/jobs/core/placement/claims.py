@@ -156,8 +156,7 @@ def _steer_retries(s: State, job: Job, want: Want, run: Run, room: Room) -> None
     suitable = {
         agent.id
         for agent in room.view
-        if usable(room.total(agent)).contains(task.size)
-        and not (placer.unsuitable(agent, Slot(0)) or room.view.is_surplus(agent))
+        if usable(room.total(agent)).contains(task.size) and not placer.unsuitable(agent, Slot(0))
     }
     occupied = {each.agent_id for each in job.attempts.values()}
     want.slots = [

@@ -52,7 +52,7 @@ _MAX_REPORTED: Final = 50
 _MAX_NEEDS: Final = MAX_NEEDS - _MAX_REPORTED
 _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
-    *("priority", "service", "preemptible", "surge", "interactive"),
+    *("priority", "service", "preemptible", "interactive"),
 )
 # An attribute constraint that no agent meets. A job whose placement rules exclude every agent is
 # reported to the master with this constraint, so that `explain` says that no agent matches.
@@ -169,7 +169,6 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         priority=rank.priority,
         service=rank.is_service,
         preemptible=job.spec.preemptible,
-        surge=not rank.is_urgent,
         same=same,
         same_is_preferred=same_is_preferred,
         interactive=job.spec.interactive,

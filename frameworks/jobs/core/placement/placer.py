@@ -253,7 +253,6 @@ class Placer:
             if (
                 [name for name, _, _ in free.shortfalls(size)] == ["cpus"]
                 and usable(room.total(agent)).contains(size)
-                and not (room.view.is_surplus(agent) and "gpus" in free.scalars)
                 and not maintenance_of(agent.unavailability).excludes(now_s, self._limit_s)
                 and not self.unsuitable(agent, slot)
             ):
@@ -270,7 +269,11 @@ class Placer:
             too_small = usable(self._room.total(agent)).shortfalls(size)
             name, wanted, _ = (too_small or free.shortfalls(size))[0]
             amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
-            if not too_small and self._room.view.is_surplus(agent) and "gpus" in free.scalars:
+            if (
+                self._room.view.is_surplus(agent)
+                and (too_small or "gpus" in free.scalars)
+                and name in ("cpus", "mem")
+            ):
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"less than {amount} free beyond {kept}"
             return f"less than {amount} {'in total' if too_small else 'free'}"

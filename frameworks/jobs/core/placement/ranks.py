@@ -1,7 +1,7 @@
 """Rank an owner's jobs, with priority inheritance through job dependencies.
 
 A batch job for which a service waits takes that service's rank. Otherwise a migration would queue
-behind batch work that the service itself could preempt.
+behind batch work that the service itself would overtake.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from frameworks.jobs.core.control import dependencies
-from frameworks.jobs.core.spec.job import BATCH, SERVICE
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.volume import DEFAULT_ROLE
 from frameworks.jobs.core.state.records import Account, Job, Rank, Version
 from frameworks.jobs.core.state.state import State
@@ -21,13 +21,7 @@ def rank_of(job: Job) -> Rank:
 
 
 def _own_rank(job: Job) -> Rank:
-    is_up = job.type == SERVICE and 0 < job.instances <= len(_ready_indices(job))
-    return Rank(job.spec.priority, job.type != BATCH, is_urgent=not is_up)
-
-
-def _ready_indices(job: Job) -> set[int]:
-    """Return the indices that are ready, and that no drain is about to stop."""
-    return {each.index for each in job.attempts.values() if each.ready and not each.is_late}
+    return Rank(job.spec.priority, job.type != BATCH)
 
 
 def inherit(s: State, changed: Iterable[Job]) -> None:

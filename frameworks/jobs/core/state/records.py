@@ -48,9 +48,6 @@ class Rank(NamedTuple):
 
     priority: int
     is_service: bool
-    # False if the job is a service with all instances ready. Updating such a service does not
-    # justify preempting a long batch task.
-    is_urgent: bool = True
 
 
 class Read(NamedTuple):

@@ -16,7 +16,6 @@ from mesos_py.model.task_features import missing_feature
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
-from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.maintenance import Maintenance, maintenance_of
 from mesos_py.v1.types_pb2 import AgentInfo
 
@@ -66,16 +65,12 @@ class Room:
     def idle(self) -> Room:
         """Return a copy in which the agents run no tasks."""
         other = Room(self.view, self.role, (), self)
-        other._free = {a.id: EMPTY if self.view.is_surplus(a) else self.total(a) for a in self.view}
+        other._free = {a.id: self.total(a) for a in self.view}
         return other
 
     def suits_system_jobs(self, agent: CellAgent) -> bool:
-        """Return whether a system job should run on an agent.
-
-        GPU agents are excluded if the framework may use only their surplus CPUs and memory, because
-        a surplus may never appear.
-        """
-        return bool(agent.roles) and not agent.inactive and not self.view.is_surplus(agent)
+        """Return whether a system job should run on an agent."""
+        return bool(agent.roles) and not agent.inactive
 
     def attributes(self, agent: CellAgent) -> Mapping[str, str]:
         """Return the agent's attributes, as placement rules see them."""
@@ -100,7 +95,7 @@ class Room:
 
     def total(self, agent: CellAgent) -> Resources:
         """Return the resources that the role could use if the agent were idle."""
-        return for_role(agent.total, self.role, refines=True)
+        return for_role(self.view.capacity(agent), self.role, refines=True)
 
     def free(self, agent: CellAgent) -> Resources:
         """Return the resources that the role can use on an agent now."""
