@@ -9,7 +9,7 @@ from functools import partial
 
 from master.simulator.events import EventLoop
 from tests.kit.sharing import schedulers
-from tests.kit.sharing.checks import kills, pauses, placement, usage, waits, windows
+from tests.kit.sharing.checks import kills, order, pauses, placement, usage, waits, windows
 from tests.kit.sharing.cluster import RECOVERY_S, Cluster
 from tests.kit.sharing.scenario import Scenario, describe
 from tests.kit.sharing.shares import Shares
@@ -24,6 +24,8 @@ _CHECKS = (
     waits.BookingsAreKept,
     waits.OwnWorkIsOrdered,
     waits.WaitsAreExplained,
+    order.LowestShareGoesFirst,
+    order.FirstJobIsNotOvertaken,
     pauses.PausesAreJustified,
     pauses.LoansAreRepaid,
     pauses.ShortWorkStarts,

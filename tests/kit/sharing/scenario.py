@@ -66,6 +66,7 @@ class Job:
     pausable: bool = False
     same: str = ""
     surplus: bool = False
+    interactive: bool = False
 
     @property
     def is_finite(self):

@@ -114,6 +114,7 @@ class ModelScheduler(Check):
             priority=job.priority,
             service=job.min_ready > 0,
             preemptible=job.preemptible,
+            interactive=job.interactive,
         )
         if job.same:
             request.same, request.same_is_preferred = "rack", job.same == "prefer"
@@ -314,7 +315,7 @@ def _definition(work):
         update = {"unavailable": job.count - job.min_ready}
         return definition | {"type": "service", "update": update}
     definition |= {"type": "batch", "retries": 1000, "preemptible": job.preemptible}
-    definition["pausable"] = job.pausable
+    definition |= {"pausable": job.pausable, "interactive": job.interactive}
     if job.gang:
         racks = {"require": {"same": "rack"}, "prefer": {"prefer_same": "rack"}}
         definition["gang"] = racks.get(job.same, True)

@@ -51,6 +51,7 @@ class Shares:
         if ("low", node) not in self._cache:
             demand = self._demand(node, own=self._least_demand)
             rest = sizes.minus(sizes.total(self._state.agents.values()), self._reserved())
+            rest = sizes.minus(rest, self._kept_for_gpus())
             parts = (self._share(node, demand, r, rest) for r in self._readings)
             share = _bound(sizes.least, parts)
             if self._state.scenario.plan and node in demand:
@@ -108,6 +109,13 @@ class Shares:
         state = self._state
         closed = (each.hosts for each in state.windows() if state.keeps_away(each, work))
         return state.hosts(work).difference(*closed)
+
+    def _kept_for_gpus(self):
+        """Return the most that idle GPUs can keep from work without GPUs."""
+        state = self._state
+        if all(work.size[2] for work in self._works):
+            return NOTHING
+        return sizes.total(state.kept_for_gpus(host, x[2]) for host, x in state.agents.items())
 
     def _reserved(self):
         """Return what reservations add to their roles' shares, at the expense of all others."""

@@ -38,6 +38,7 @@ class Work:
         owner: The path of the job's user in the share tree, such as ("b", "x", "", "ann"). The
             empty name stands for the users of the role itself, as opposed to its subroles.
         wanted: The number of tasks that should run now.
+        turn: Orders the waiting work of one owner, highest first.
         unit_tasks: The number of tasks that have to start together.
         waiting_since_s: Since when some of its tasks have been waiting without a break.
     """
@@ -46,6 +47,7 @@ class Work:
         self.name, self.job, self.size = f"j{number}", job, job.size
         self.owner = (*path_of(job.role), "", job.user)
         self.rank = job.priority, job.min_ready > 0
+        self.turn = job.priority, job.min_ready > 0 or job.interactive
         self.declares_needs = job.scheduler != "no-needs"
         self.is_short = job.limit_s <= SHORT_LIMIT_S
         self.uses_surplus = not job.size[2] and (job.surplus or job.scheduler == "jobs")
@@ -267,14 +269,28 @@ class State:
             self._hosts[work] = frozenset(
                 host
                 for host, size in self.agents.items()
-                if sizes.fitting(size, work.size)
+                if sizes.fitting(self.usable(work, host, size), work.size)
                 and (not work.job.hosts or host in work.job.hosts)
-                # By default, agents with GPUs are only for frameworks that ask for GPUs.
-                and (work.size[2] or not size[2])
+                and (work.size[2] or not size[2] or self.may_use_surplus(work))
                 and (work.job.same != "require" or self.rack(host))
                 and self._may_use_owned(work, host)
             )
         return self._hosts[work]
+
+    def may_use_surplus(self, work):
+        return work.uses_surplus or all(size[2] for size in self.agents.values())
+
+    def kept_for_gpus(self, host, gpus):
+        """Return what free GPUs keep of their agent: half of a proportional part."""
+        size = self.agents[host]
+        return (*sizes.times(size, gpus / size[2] / 2)[:2], 0) if gpus > 0 else NOTHING
+
+    def usable(self, work, host, free):
+        return free if work.size[2] else sizes.minus(free, self.kept_for_gpus(host, free[2]))
+
+    def dominant_share(self, amount):
+        total = sizes.total(self.agents.values())
+        return max((amount[k] / total[k] for k in sizes.KINDS if total[k]), default=0)
 
     def _may_use_owned(self, work, host):
         if (owner := self.owners.get(host)) is None or work.is_under(owner):
@@ -312,7 +328,9 @@ class State:
         limits = self.limits.items()
         return [sizes.minus(x, self.usage(k, without)) for k, x in limits if work.is_under(k)]
 
-    def room(self, work, without=(), *, headroom=True, rivals=(), lent=(), in_one_rack=False):
+    def room(
+        self, work, without=(), *, headroom=True, rivals=(), lent=(), in_one_rack=False, booked=None
+    ):
         """Return how many of the work's units could start if the tasks in `without` were gone.
 
         Args:
@@ -321,20 +339,25 @@ class State:
             rivals: Other waiting work. The most that it could have booked is set aside.
             lent: Tasks that lend their CPUs, which no rival can have booked.
             in_one_rack: Whether to treat the preference for one rack as a requirement.
+            booked: What to set aside on each agent.
         """
         free, allowances = self.free(without, lent), self.allowances(work, without)
         if headroom and (idle := self._idle_guarantees(work, without)) != NOTHING:
             allowances.append(sizes.minus(sizes.total(free.values()), idle))
+        free = {host: self.usable(work, host, amount) for host, amount in free.items()}
         for window in self.windows() if headroom else ():
             if window.size and self.keeps_away(window, work):
                 for host in free.keys() & window.hosts:
                     free[host] = sizes.minus(free[host], window.size)
+        for host, amount in (booked or {}).items():
+            free[host] = sizes.minus(free[host], amount)
+            allowances = [sizes.minus(each, amount) for each in allowances]
         for rival in rivals:
-            booked = (0, *rival.unit_size[1:]) if lent else rival.unit_size
+            taken = (0, *rival.unit_size[1:]) if lent else rival.unit_size
             allowances = [sizes.minus(each, rival.unit_size) for each in allowances]
             for host in self.hosts(rival):
                 spare = max(0, self.free(without)[host][0]) if lent else 0
-                free[host] = sizes.minus(free[host], sizes.plus(booked, (spare, 0, 0)))
+                free[host] = sizes.minus(free[host], sizes.plus(taken, (spare, 0, 0)))
         counts, by_rack = Counter(), in_one_rack or work.job.same == "require"
         hosts = self.open_hosts(work)
         if lent and self.guarantees:

@@ -28,6 +28,7 @@ _COST_FACTOR, _COST_SLACK_S = 1.5, 5
 _GUARANTEE, _OWN_RANK, _OWN_CHEAP = "guarantee", "own rank", "own cheap work"
 _RESERVATION, _OWNED_HOST = "reservation", "owned host"
 _CHEAP, _WAITED = "fair share, cheap", "fair share, waited"
+_YIELDS = "preemptible work yields"
 
 
 @dataclass(eq=False)
@@ -209,40 +210,36 @@ class KillsAreJustified(Check):
             if any(sizes.excess(state.usage(node), protected)):
                 return _GUARANTEE
         if claimant.owner == victim.owner and claimant is not victim:
-            if claimant.job.priority > victim.job.priority or claimant.rank[1] > victim.rank[1]:
+            if claimant.job.priority > victim.job.priority:
                 return _OWN_RANK
             if victim.job.preemptible:
                 return _OWN_CHEAP
+        if self._yields(claimant, unit, gone):
+            return _YIELDS
         if self._units_within_share(claimant, victim, gone):
-            if victims.is_cheap(unit, noticed_s):
+            # A new master does not know for how long the claimant has waited.
+            since_s = max(
+                claimant.waiting_since_s, claimant.last_launch_s, state.faulted_s + _USE_S
+            )
+            if victims.is_cheap(unit, noticed_s, since_s + 1):
                 return _CHEAP
             # An owner's wait also counts for its work of a higher rank, which has to go first.
             own = (x for x in state.works if x.owner == claimant.owner and x.rank < claimant.rank)
             since_s = min(each.waiting_since_s for each in (claimant, *own))
             if state.now_s - since_s >= FAIR_SHARE_WAIT_S - 1:
                 return _WAITED
-        return _CHEAP if self._rounds_up(claimant, unit, gone) else ""
+        return ""
 
     def _units_within_share(self, claimant, victim, gone=()):
         return victims.units_claimed(self.state, self.shares, claimant, victim, gone)
 
-    def _rounds_up(self, claimant, unit, gone):
-        """Return whether the claimant is short of its share, and the victim keeps its own."""
-        state, shares, victim = self.state, self.shares, unit[0].work
-        kinds = [k for k in KINDS if claimant.size[k]]
-        # A plan compares its leaves, which are the last three levels of a path.
-        levels = slice(-3 if state.scenario.plan else 0, None)
-        is_short = all(
-            state.usage(node, gone)[k] < shares.high(node)[k] - EPSILON
-            for node in victims.branch(claimant.owner, victim.owner)[levels]
-            for k in kinds
-        )
-        keeps_share = all(
-            any(state.usage(node, set(unit))[k] >= shares.low(node)[k] - EPSILON for k in kinds)
-            for node in victims.branch(victim.owner, claimant.owner)[levels]
-        )
-        is_suitable = victim.job.preemptible and not claimant.job.gang
-        return claimant.owner != victim.owner and is_suitable and is_short and keeps_share
+    def _yields(self, claimant, unit, gone):
+        """Return whether the unit is preemptible, and the claimant stays below its owner."""
+        victim = unit[0].work
+        if claimant.owner == victim.owner or not victim.job.preemptible:
+            return False
+        own = {task for task in gone if task.work.owner != victim.owner}
+        return victims.lead(self.state, claimant, victim, claimant_loses=own) > 0
 
     def _check_victim_keeps_share(self, claimants, unit, gone):
         """Require that the victim's owner falls below its share by less than one unit."""
@@ -287,7 +284,7 @@ class KillsAreJustified(Check):
         count = min(state.room(claimant, ending | tasks_of(units)), claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
             within = max(self._units_within_share(claimant, x[0].work) for x in units)
-            count = min(count, within + any(self._rounds_up(claimant, x, ()) for x in units))
+            count = min(count, within)
         if not count:
             return
         rivals = [each for each in state.waiting() if each is not claimant]
@@ -321,7 +318,9 @@ class KillsAreJustified(Check):
                 return False
             if cause == _OWNED_HOST and any(state.owners.get(x.host) != role for x in unit):
                 return False
-            is_cheap = cause != _CHEAP or victims.is_cheap(unit, now_s + 10)
+            is_cheap = cause != _CHEAP or victims.is_cheap(
+                unit, now_s + 10, claimant.waiting_since_s - 1
+            )
             return is_cheap and victims.is_lowest_batch(work, state)
 
         def is_much_cheaper(chosen):

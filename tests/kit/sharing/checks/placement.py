@@ -37,7 +37,9 @@ class GpusAreKeptUsable(QuietCheck):
         if not state.agents[task.host][2]:
             return
         if not work.size[2]:
-            self.require("gpu-agent-is-permitted", work.uses_surplus, f"{task} needs no GPU")
+            self.require(
+                "gpu-agent-is-permitted", state.may_use_surplus(work), f"{task} needs no GPU"
+            )
             surplus = self._surplus(task.host)
             self.require("free-gpus-keep-their-part", min(surplus) >= 0, f"{task} leaves {surplus}")
         elif work.job.scheduler == "jobs" and work.job.count == 1 and _is_alone(state, work):
@@ -51,14 +53,14 @@ class GpusAreKeptUsable(QuietCheck):
         [work, *others] = state.waiting()
         if others or state.guarantees or state.limits or state.windows():
             return
-        if work.uses_surplus and not (work.job.gang or work.job.hosts):
+        if state.may_use_surplus(work) and not (work.size[2] or work.job.gang or work.job.hosts):
             for host in (host for host, size in state.agents.items() if size[2]):
                 fits = sizes.fitting(self._surplus(host), work.size)
                 self.require("gpu-surplus-is-used", not fits, f"{work} fits on h{host}")
 
     def _surplus(self, host):
-        size, free = self.state.agents[host], self.state.free(lent=self.state.paused())[host]
-        return sizes.minus(free, (*sizes.times(size, free[2] / size[2])[:2], free[2]))
+        free = self.state.free(lent=self.state.paused())[host]
+        return sizes.minus(free, self.state.kept_for_gpus(host, free[2]))
 
 
 class OwnedHostsAreKept(Check):

@@ -1,5 +1,7 @@
 """The victims that every reading of the rules would allow, and a brute-force search among them."""
 
+import math
+
 from tests.kit.sharing import sizes
 from tests.kit.sharing.sizes import EPSILON, KINDS, NOTHING
 from tests.kit.sharing.state import CHEAP_AGE_S
@@ -16,8 +18,41 @@ def lost_work(unit, now_s):
     return sizes.times(unit[0].work.unit_size, now_s - unit[0].started_s)
 
 
-def is_cheap(unit, now_s):
-    return unit[0].work.job.preemptible or now_s - unit[0].started_s < CHEAP_AGE_S
+def is_cheap(unit, now_s, waiting_since_s=math.inf):
+    """Return whether a unit is preemptible, or is young and did not start ahead of the claimant."""
+    task = unit[0]
+    was_first = task.started_s <= waiting_since_s or not task.work.declares_needs
+    return task.work.job.preemptible or (was_first and now_s - task.started_s < CHEAP_AGE_S)
+
+
+def lead(state, claimant, victim, *, claimant_loses=(), victim_loses=()):
+    """Return by how much the victim's side exceeds the claimant's side with one more unit.
+
+    The sides are the nodes at which the two owners' paths diverge. A plan compares its leaves
+    instead, and counts only what they hold beyond their ownership.
+    """
+
+    def usage(work, other, more, without):
+        node = branch(work.owner, other.owner)[0]
+        weight, owned = state.role(node).weight, NOTHING
+        if state.scenario.plan and work.job.role != other.job.role:
+            node = work.owner[:-2]
+            weight, owned = _fraction(state, node), state.guarantees.get(node, NOTHING)
+        held = sizes.plus(state.usage(node, without), more)
+        return state.dominant_share(sizes.excess(held, owned)) / weight
+
+    mine = usage(claimant, victim, claimant.unit_size, claimant_loses)
+    return round(usage(victim, claimant, NOTHING, victim_loses) - mine, 9)
+
+
+def _fraction(state, leaf):
+    """Return a consumer's part of the cluster by share ratios."""
+    paths = {*state.roles, *(work.owner[:-2] for work in state.works)}
+    nodes = {node for path in paths for node in branch(path, ())}
+    return math.prod(
+        state.role(node).weight / sum(state.role(x).weight for x in nodes if x[:-1] == node[:-1])
+        for node in branch(leaf, ())
+    )
 
 
 def branch(owner, other):

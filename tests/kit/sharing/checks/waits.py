@@ -10,7 +10,6 @@ from tests.kit.sharing.checks.victims import tasks_of
 from tests.kit.sharing.state import FAIR_SHARE_WAIT_S
 
 START_S = 20
-_BOOKED = re.compile(r"\bbook")
 _START = re.compile(r"starts in at most")
 _CAUSE = re.compile(
     r"^its next task of |^the gang of |none of the .* match|largest agent has|no agent has"
@@ -30,6 +29,26 @@ def earliest_start_s(state, work, end_of):
         if state.room(work, {x for x, end_s in ends.items() if end_s <= at_s}, headroom=False):
             return max(at_s, state.now_s)
     return math.inf
+
+
+def expected_end_s(task):
+    """Return when a task reaches its time limit, or else has run for as long again."""
+    if task.work.job.min_ready or task.deadline_s < math.inf:
+        return task.deadline_s
+    return 2 * task.loop.now_s - task.started_s
+
+
+def certain_start_s(state, work):
+    """Return the start that time limits guarantee, or infinity if an estimate is sooner."""
+    start_s = earliest_start_s(state, work, lambda task: task.deadline_s)
+    return start_s if start_s <= earliest_start_s(state, work, expected_end_s) else math.inf
+
+
+def is_smallest_of(state, work, others):
+    """Compare a task with other sizes by its GPUs, or else by its dominant resource."""
+    total = sizes.total(state.agents.values())
+    kind = 2 if work.size[2] else max((0, 1), key=lambda k: work.size[k] / total[k])
+    return not any(0 < size[kind] < work.size[kind] for size in others)
 
 
 def _are_ends_binding(state):
@@ -93,13 +112,9 @@ class OwedWorkStarts(QuietCheck):
     def _check(self, work, cheap_at_s, started_before_s):
         if claim := self._claim(work, cheap_at_s, started_before_s):
             rule, units = claim
-            # The backlog of preemptible work is no excuse, or engines could not share.
-            rivals = rivals_of(self.state, work)
-            may_be_booked = any(each.job.gang or not each.job.preemptible for each in rivals)
             findings = self.cluster.explain(work)
-            is_excused = may_be_booked and any(map(_BOOKED.search, findings))
             message = f"{work} still waits, but could preempt {units}. explain: {findings}"
-            self.require(rule, is_excused and rule != "guarantee-starts", message)
+            self.require(rule, False, message)
 
     def _claim(self, work, cheap_at_s, started_before_s=math.inf):
         """Return a rule that entitles the work's next unit to preempt, and valid victims."""
@@ -107,14 +122,17 @@ class OwedWorkStarts(QuietCheck):
         if not work.declares_needs or not work.waiting_units or state.room(work):
             return None
         units = state.units(x for x in state.tasks.values() if x.started_s <= started_before_s)
+        since_s = work.waiting_since_s - 0.1 if cheap_at_s > -math.inf else math.inf
         cheap = [
             unit
             for unit in units
-            if victims.is_cheap(unit, cheap_at_s) and victims.is_lowest_batch(unit[0].work, state)
+            if victims.is_cheap(unit, cheap_at_s, since_s)
+            and victims.is_lowest_batch(unit[0].work, state)
         ]
         for rule, find, candidates in (
             ("guarantee-starts", self._for_guarantee, units),
             ("share-starts", self._for_share, cheap),
+            ("preemptible-work-yields", self._for_preemptible, cheap),
             ("own-engines-share", self._for_same_owner, cheap),
         ):
             if candidates and (found := find(work, candidates)):
@@ -167,7 +185,49 @@ class OwedWorkStarts(QuietCheck):
         def keeps_shares(chosen):
             return victims.keeps_shares(state, shares, work, tasks_of(chosen))
 
-        return victims.search(state, work, 1, others, keeps_shares)
+        return self._search(work, others, keeps_shares)
+
+    def _for_preemptible(self, work, units):
+        """Return preemptible victims for a user within its share, who would still hold less."""
+        state = self.state
+        if state.scenario.plan or state.scenario.half_life_s or state.guarantees or state.windows():
+            return None
+        if any(x is not work and x.owner == work.owner for x in state.waiting()):
+            return None
+        others = [
+            unit
+            for unit in units
+            if unit[0].work.job.preemptible and unit[0].work.owner != work.owner
+            if all(
+                self._is_within(work, node, self.shares.low(node))
+                for node in victims.branch(work.owner, unit[0].work.owner)
+            )
+        ]
+
+        def stay_ahead(chosen):
+            lost = tasks_of(chosen)
+            return all(victims.lead(state, work, x[0].work, victim_loses=lost) >= 0 for x in chosen)
+
+        return self._search(work, others, stay_ahead)
+
+    def _search(self, work, units, is_allowed):
+        """Return victims that make room for the work, whichever rival holds a booking.
+
+        A rival may have booked what is free, and what time limits free for its start.
+        """
+        state, rivals = self.state, rivals_of(self.state, work)
+        starts = {x: earliest_start_s(state, x, lambda task: task.deadline_s) for x in rivals}
+        latest_s = max((each for each in starts.values() if each < math.inf), default=-math.inf)
+        booked = dict.fromkeys(state.agents, sizes.NOTHING)
+        for host, free in state.free().items():
+            wanted = sizes.total(x.unit_size for x in rivals if host in state.hosts(x))
+            booked[host] = sizes.least(sizes.excess(free, sizes.NOTHING), wanted)
+
+        def is_enough(chosen):
+            return state.room(work, tasks_of(chosen), booked=booked) > 0
+
+        units = [unit for unit in units if unit[0].deadline_s > latest_s]
+        return victims.search(state, work, 1, units, is_allowed, is_enough=is_enough)
 
     def _for_same_owner(self, work, units):
         """Return victims for the first task of an owner's second engine."""
@@ -184,7 +244,7 @@ class OwedWorkStarts(QuietCheck):
         if not sizes.fitting(self.shares.low(work.owner), sizes.times(work.size, 2)):
             return None
         units = [unit for unit in units if unit[0].work is other]
-        return victims.search(state, work, 1, units, lambda chosen: len(chosen) == 1)
+        return self._search(work, units, lambda chosen: len(chosen) == 1)
 
 
 class NothingIdles(QuietCheck):
@@ -226,8 +286,7 @@ class BookingsAreKept(QuietCheck):
     """Rule 9: the first blocked unit starts when the time limits in its way have expired.
 
     The oracle does not say which of the waiting units is first. It requires one of them to start
-    at the time that the limits allowed when it looked. A unit may yield to work that rule 5 would
-    allow to preempt it as soon as it had started.
+    at the time that the limits allowed when it looked.
     """
 
     def __init__(self, cluster, shares):
@@ -243,7 +302,7 @@ class BookingsAreKept(QuietCheck):
         if self._starts or state.disturbed_s > state.now_s - 2:
             return
         waiting = [work for work in state.waiting() if state.could_run(work)]
-        starts = {x: earliest_start_s(state, x, lambda task: task.deadline_s) for x in waiting}
+        starts = {x: certain_start_s(state, x) for x in waiting}
         if not starts or not all(work.declares_needs for work in waiting):
             return
         if state.now_s < min(starts.values()) and max(starts.values()) < math.inf:
@@ -252,25 +311,12 @@ class BookingsAreKept(QuietCheck):
             self.cluster.after(last_s - state.now_s, lambda: self._expire(starts))
 
     def on_arrival(self, work):
-        if any(each.owner == work.owner and each.rank < work.rank for each in self._starts):
-            self._starts = {}
-
-    def on_end(self, task, finished):
-        # Tasks that end in the same instant are gone before the master decides.
-        self.cluster.after(0.005, self._excuse)
-
-    def _excuse(self):
-        waiting = self.state.waiting()
-        if any(self._could_preempt(work, each) for each in self._starts for work in waiting):
-            self._starts = {}
-
-    def _could_preempt(self, work, booked, without=()):
-        state, shares = self.state, self.shares
-        if work.owner == booked.owner:
-            return False
-        usage = sizes.plus(state.usage(booked.owner), sizes.least(work.unit_size, booked.unit_size))
-        is_above = max(sizes.minus(usage, shares.low(booked.owner))) > sizes.EPSILON
-        return is_above and victims.units_claimed(state, shares, work, booked, without)
+        for each in self._starts:
+            # Among tasks of the smallest size, the user who holds less goes first.
+            sizes_in_use = (x.size for x in self.state.works if x.wanted)
+            is_smallest = each.unit_tasks == 1 and is_smallest_of(self.state, each, sizes_in_use)
+            if is_smallest or (each.owner == work.owner and each.turn < work.turn):
+                self._starts = {}
 
     def on_fault(self):
         self._starts = {}
@@ -282,8 +328,6 @@ class BookingsAreKept(QuietCheck):
         if self.state.now_s <= self._starts.get(task.work, -math.inf) + self.start_s:
             self._starts = {}
             self.reach("booking-is-kept")
-        elif any(self._could_preempt(task.work, each, {task}) for each in self._starts):
-            self._starts = {}
 
     def _expire(self, starts):
         if starts is self._starts:
@@ -298,7 +342,7 @@ class OwnWorkIsOrdered(Check):
         # By rule 8, only a service may have room that leaves another service below its minimum.
         is_short = any(x.launches and len(x.tasks) < x.job.min_ready for x in state.works)
         for other in state.waiting():
-            if other.owner != work.owner or other.rank == work.rank:
+            if other.owner != work.owner or other.turn == work.turn:
                 continue
             if is_short and work.job.min_ready and not other.job.min_ready:
                 continue
@@ -317,7 +361,7 @@ class OwnWorkIsOrdered(Check):
                 self.cluster.after(2, lambda x=other: self._look(x, task))
 
     def _look(self, other, task):
-        is_in_order = other.rank < task.work.rank or other.last_launch_s >= task.started_s
+        is_in_order = other.turn < task.work.turn or other.last_launch_s >= task.started_s
         self.require("own-work-is-ordered", is_in_order, f"{task} overtook {other}")
 
 
@@ -345,5 +389,4 @@ class WaitsAreExplained(QuietCheck):
         state = self.state
         if state.waiting() != [work] or not _are_ends_binding(state):
             return False
-        start_s = earliest_start_s(state, work, lambda task: task.deadline_s)
-        return state.now_s + self.start_s < start_s < math.inf
+        return state.now_s + self.start_s < certain_start_s(state, work) < math.inf
