@@ -1,53 +1,52 @@
-"""Detect when a role that was constrained by quota can receive more resources."""
+"""Detect when a role or framework that a cap has held back can receive more resources."""
 
 from __future__ import annotations
 
-from master.allocator.quota import Quota
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from master.allocator.quantities import Quantities
+
+K = TypeVar("K")
 
 
-class Backlog:
-    """The lowest quota caps seen by each constrained role since it was constrained.
+class Backlog(Generic[K]):
+    """The lowest caps that each role or framework has had since it was held back.
 
-    Caps are tracked separately for shared and dedicated agents. A role that has used up its cap is
-    not reconsidered until the cap rises above the recorded minimum.
+    An entry that has used up its cap is not reconsidered until the cap rises above that minimum.
+    `caps_of` returns an entry's current caps, and omits uncapped resources.
     """
 
-    def __init__(self) -> None:
-        self._min_caps: dict[tuple[str, bool], dict[str, int]] = {}
-        # Roles whose caps have risen.
-        self._grown: dict[str, None] = {}
+    def __init__(self, caps_of: Callable[[K], Quantities]) -> None:
+        self._caps_of = caps_of
+        self._min_caps: dict[K, dict[str, int]] = {}
+        self._grown: dict[K, None] = {}
 
-    def clear(self) -> None:
-        self._min_caps.clear()
-        self._grown.clear()
+    def record(self, key: K, caps: Quantities) -> None:
+        """Record that `caps` withheld free resources from `key`."""
+        minimum = self._min_caps.setdefault(key, {})
+        for name, milli in caps.items():
+            minimum[name] = min(milli, minimum.get(name, milli))
 
-    def record(self, role: str, own: bool, name: str, maximum: int) -> None:
-        """Record that quota capped the role at `maximum` of a free resource."""
-        minimum = self._min_caps.setdefault((role, own), {})
-        minimum[name] = min(maximum, minimum.get(name, maximum))
-
-    def update(self, quota: Quota) -> None:
+    def update(self) -> None:
         """Compare the current caps with the recorded minimums.
 
         Call this before each grant that may raise another role's cap. Caps only fall between such
         grants, so no minimum is missed.
         """
-        for key in list(self._min_caps):
+        for key, minimum in list(self._min_caps.items()):
             try:
-                caps = quota.caps(*key)
+                caps = self._caps_of(key)
             except Exception:  # The role's frameworks are skipped and retried later.
                 continue
-            minimum = self._min_caps[key]
-            if any(name not in caps or caps[name].maximum > minimum[name] for name in minimum):
+            if any(name not in caps or caps[name] > minimum[name] for name in minimum):
                 del self._min_caps[key]
-                self._grown[key[0]] = None
-                continue
-            for name in minimum:
-                minimum[name] = min(minimum[name], caps[name].maximum)
+                self._grown[key] = None
+            else:
+                self._min_caps[key] = {name: caps[name] for name in minimum}
 
-    def grown(self, quota: Quota) -> list[str]:
-        """Return and clear the roles whose caps have risen above their recorded minimum."""
-        self.update(quota)
-        found = list(self._grown)
-        self._grown.clear()
+    def grown(self) -> list[K]:
+        """Return and clear the entries whose caps have risen above their recorded minimum."""
+        self.update()
+        found, self._grown = list(self._grown), {}
         return found

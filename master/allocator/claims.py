@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from typing import Final
 
 from master.allocator.headroom import Headroom
@@ -13,7 +14,7 @@ from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
-from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
+from mesos_py.allocation import AgentRow, Grant, Need, Skip, Tenant
 from mesos_py.resources import Resources
 
 _KEPT: Final = ("held", "booked", "gpu-only")
@@ -112,6 +113,10 @@ class Gate:
         is_checked = any(map(self.is_open, ready))
         deficit = headroom.tolerance(self._deficit) if is_checked else self._deficit
         with headroom.relaxed(headroom.unready if ready else (), deficit):
+            if headroom.users:
+                _, why = headroom.users.fitting(self.contender, self._need_for(resources), 1)
+                if why:
+                    return Skip("limit", why, agent_id)
             part = headroom.part(self.contender, agent, available, "claim")
             if part.resources is available or part.resources.contains(resources):
                 return None
@@ -123,7 +128,14 @@ class Gate:
             text = refusal_reason(headroom, code, self.contender, agent, resources)
             return Skip(code, text, agent_id)
 
+    def _need_for(self, resources: Resources) -> Need:
+        """Describe the current task. Unless its `Need` says otherwise, it is a batch job."""
+        named = (need for need in reversed(self.contender.needs) if need.name == self._need_name)
+        return replace(next(named, Need(self.contender.role, resources)), resources=resources.plain)
+
     def charge(self, agent_id: str, resources: Resources) -> None:
+        if self._headroom.users:
+            self._headroom.users.start(self.contender, self._need_for(resources), 1)
         self._charged.setdefault(agent_id, []).append((self._need_name, resources))
         amounts = resources.unreserved.scalars
         self._headroom.holds.take(
@@ -136,6 +148,8 @@ class Gate:
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
         pair, amounts = (tenant.framework_id, tenant.role), tenant.resources.scalars
         self._headroom.assume(pair, self._agents[agent_id], amounts, -sign, short=tenant.short)
+        if self._headroom.users:
+            self._headroom.users.charge(pair, amounts, -sign)
 
     def protects(self, tenant: Tenant) -> bool:
         quota, agent = self._headroom.quota, self._agents.get(tenant.agent_id)

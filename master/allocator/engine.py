@@ -533,7 +533,7 @@ class Engine(Allocator):
         try:
             return any(
                 can_use(one, agent, offered, self._headroom, now_s)
-                and not at_limit(self.roster, one.role, offered, view)
+                and not at_limit(self.roster, one, offered, view)
                 and (not showed_no_interest(one, offered) or self._is_booked(one, agent))
                 for one in self.roster.contenders_of(framework_id)
             )

@@ -18,13 +18,22 @@ from master.allocator.free_totals import (
     reserved_scalars,
 )
 from master.allocator.holds import Holds
-from master.allocator.quantities import Quantities, add, cap_scalars, covers, scaled, subtract
+from master.allocator.quantities import (
+    ESSENTIAL,
+    Quantities,
+    add,
+    cap_scalars,
+    covers,
+    scaled,
+    subtract,
+)
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
 from master.allocator.roles import Contender, Roster
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, Calendar, IsOpen, State
 from master.allocator.sorter import Sorter
+from master.allocator.user_caps import UserCaps
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Window
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
@@ -40,8 +49,6 @@ from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 # Transactions use "claim", which is "long" without the cap on offer sizes.
 Stage: TypeAlias = Literal["booked", "backfill", "owed", "poll", "target", "long", "short", "claim"]
 BOOKED_STAGES: Final = ("booked", "backfill")
-# No task can run without these, so a zero cap on either blocks the whole offer.
-ESSENTIAL: Final = ("cpus", "mem")
 
 
 class Part(NamedTuple):
@@ -84,6 +91,7 @@ class Headroom:
         may_claim: Tests whether the current transaction may use a booking.
         claim_ends_s: When the tasks of the current transaction reach their time limit.
         holds: The resources withheld for lending tasks, advance reservations, maintenance and GPUs.
+        users: The usage of capped users, or None if no role caps its users.
     """
 
     now_s = -math.inf
@@ -111,7 +119,6 @@ class Headroom:
         self.admission = admission if admission is not None else Admission(roster, agents)
         # Agents on which quota constrained a role.
         self._constrained: dict[str, None] = {}
-        self._backlog = Backlog()
         # Scalars granted in this cycle for tasks of any length, by agent.
         self._long: dict[str, dict[str, int]] = {}
         # Roles with no quota left on shared agents in this cycle. In a large cluster this allows
@@ -137,7 +144,8 @@ class Headroom:
         self._reserved = ReservedTotals()
         self._totals_stale = True
         self._constrained.clear()
-        self._backlog.clear()
+        self._backlog = Backlog(self._role_maxima)
+        self._user_backlog = Backlog(self._user_maxima)
 
     def remove_agent(self, agent_id: str) -> None:
         self._free_totals.drop(agent_id)
@@ -151,6 +159,8 @@ class Headroom:
         """Forget tentative charges and bookings, and re-read the `changed` agents."""
         self._view = view
         self.holds = Holds(view)
+        roster = self._roster
+        self.users = UserCaps(roster, view, with_offers=True) if roster.user_caps else None
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
@@ -189,7 +199,7 @@ class Headroom:
     @property
     def has_rules(self) -> bool:
         """Whether a rule, such as quota, can deny free unreserved resources to a task."""
-        return bool(self.quota or self.options.short_share)
+        return bool(self.quota or self.options.short_share or self._roster.user_caps)
 
     def assume(
         self,
@@ -261,6 +271,8 @@ class Headroom:
         for each in bookings if self.has_rules else ():
             if each.charged and (agent := self._agents.get(each.agent_id)) is not None:
                 self.assume(each.owner.pair, agent, each.charged, sign)
+                if self.users and each.state is not State.FUTURE:
+                    self.users.charge(each.owner.pair, each.charged, sign)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         """Account for a grant; `left` is what remains free on the agent."""
@@ -270,6 +282,8 @@ class Headroom:
         if part.booking is not None:
             self.discharge((part.booking,))
             part.booking.kept = {}
+        if self.users:
+            self.users.charge(contender.pair, part.resources.plain.scalars)
         if self.options.short_share and (part.max_task_s is None or part.backfill):
             add(self._long.setdefault(agent.agent_id, {}), part.resources.scalars)
         if self.quota:
@@ -277,14 +291,14 @@ class Headroom:
             # A grant on a dedicated agent can reduce an unmet guarantee without using shared
             # resources, which raises other roles' caps.
             if pool != SHARED and self.quota.has_unmet_guarantee:
-                self._backlog.update(self.quota)
+                self._backlog.update()
             self.quota.charge(contender.role, part.resources.scalars, pool)
             if self.quota.guarantees:
                 self._free_totals.put(agent.agent_id, pool, left.scalars)
             if agent.total.has_reserved:
                 for owner, amounts in reserved_scalars(part.resources).items():
                     if self.quota.has_unmet_guarantee:
-                        self._backlog.update(self.quota)
+                        self._backlog.update()
                     self.quota.charge_reserved(contender.role, owner, amounts)
                 self._reserved.put(agent.agent_id, left)
 
@@ -314,12 +328,24 @@ class Headroom:
     # --- Who takes part in a cycle ---------------------------------------------------------------
 
     def grown(self) -> list[Contender]:
-        """Return the contenders whose quota caps have risen since they were constrained."""
-        roles = self._backlog.grown(self.quota)
-        if roles:
+        """Return the contenders whose caps have risen since they were constrained."""
+        found = self._user_backlog.grown() if self.users else []
+        for name, _ in self._backlog.grown():
             self._reset_exhausted()
-        known = (self._roster.roles.get(role) for role in roles)
-        return [one for role in known if role is not None for one in role.contending.values()]
+            if name in self._roster.roles:
+                found += self._roster.roles[name].contending.values()
+        return found
+
+    def _role_maxima(self, key: tuple[str, bool]) -> Quantities:
+        return {name: cap.maximum for name, cap in self.quota.caps(*key).items()}
+
+    def _user_maxima(self, contender: Contender) -> Quantities:
+        return self.users.offerable(contender) if self.users and contender.contending else {}
+
+    def _hold_back_user(self, contender: Contender, agent: AgentRow) -> None:
+        """Arrange to revisit an agent once the framework's user is further below its caps."""
+        self._constrained[agent.agent_id] = None
+        self._user_backlog.record(contender, self._user_maxima(contender))
 
     def _reset_exhausted(self) -> None:
         self._exhausted.clear()
@@ -456,6 +482,7 @@ class Headroom:
         )
         deficit = self.tolerance(wait.deficit if wait.paid else {})
         with self.relaxed([booking, *self.unready], deficit):
+            rest = cap_scalars(rest, self._user_maxima(owner))
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
                 return NOTHING
             maximum = self.maxima(owner, agent)
@@ -502,6 +529,9 @@ class Headroom:
             # A window without a role is maintenance. Maintenance also stops tasks on reserved
             # resources, so nothing can be offered.
             return Part(EMPTY, "booked")
+        if self.users and stage != "claim" and self.users.why_exhausted(contender):
+            self._hold_back_user(contender, agent)
+            return Part(EMPTY, "limit")
         if not free.has_reserved:
             return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         # A role's own reservations are exempt from all rules.
@@ -541,6 +571,9 @@ class Headroom:
             rest, max_task_s = long, self.max_duration_s(stage)
         if self.quota:
             rest, code = self._within_caps(contender.role, agent, rest, stage, code)
+        if self.users and stage != "claim" and self.users.why_less(contender, rest.scalars):
+            self._hold_back_user(contender, agent)
+            rest, code = cap_scalars(rest, self._user_maxima(contender)), "limit"
         if self._max_offer and stage != "claim":
             left = {n: max(m - taken.scalars.get(n, 0), 0) for n, m in self._max_offer.items()}
             rest = cap_scalars(rest, left)
@@ -664,7 +697,7 @@ class Headroom:
                 if nothing or stage != "owed":
                     code = cap.code
                     self._constrained[agent.agent_id] = None
-                    self._backlog.record(role, own, name, amount)
+                    self._backlog.record((role, own), {name: amount})
         if exhausted:
             if not own:
                 self._exhausted.add(role)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from master.allocator.headroom import ESSENTIAL, Headroom, Part
+from master.allocator.headroom import Headroom, Part
+from master.allocator.quantities import ESSENTIAL
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import Booking
 from mesos_py.allocation import AgentRow
@@ -86,7 +87,9 @@ def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: 
             found.append(_limit_reason(headroom, contender.role, name, cap.role, cap.maximum))
         elif headroom.quota.surplus(name)[1]:
             found.append(_quota_reason(headroom, contender.role, name, cap.maximum))
-    return "; ".join(found)
+    if users := headroom.users:
+        found.append(users.why_exhausted(contender) or users.why_less(contender, free.scalars))
+    return "; ".join(filter(None, found))
 
 
 def _limit_reason(headroom: Headroom, role: str, name: str, limited: str, maximum: int) -> str:

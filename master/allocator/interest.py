@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from master.allocator.cycle import skip_code
-from master.allocator.headroom import ESSENTIAL, Headroom, Part
+from master.allocator.headroom import Headroom, Part
+from master.allocator.quantities import ESSENTIAL
 from master.allocator.roles import Contender, Roster
+from master.allocator.user_caps import UserCaps
 from mesos_py.allocation import AgentRow, ClusterView, Grant
 from mesos_py.policy import ancestors, is_under
 
@@ -25,13 +27,15 @@ def can_use(
     return not code
 
 
-def at_limit(roster: Roster, role: str, offered: Grant, view: ClusterView) -> bool:
-    """Check whether a limit would block the role even after the offer came back."""
+def at_limit(roster: Roster, contender: Contender, offered: Grant, view: ClusterView) -> bool:
+    """Check whether a limit would block the framework even after the offer came back."""
+    if roster.user_caps and UserCaps(roster, view).why_exhausted(contender):
+        return True
     if offered.resources.has_reserved:
         return False
     return any(
         view.held_under(above).get(name, 0) >= maximum
-        for above in ancestors(role)
+        for above in ancestors(contender.role)
         if not is_under(offered.role, above)
         for name, maximum in roster.tree[above].policy.limit.items()
         if name in ESSENTIAL

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 Quantities: TypeAlias = Mapping[str, int]
+# No task can run without these, so a zero cap on either blocks the whole offer.
+ESSENTIAL: Final = ("cpus", "mem")
 
 
 def add(amounts: dict[str, int], more: Quantities, times: int = 1) -> None:

@@ -275,6 +275,8 @@ class Roster:
         self._populated: dict[str, Role] = {}
         self.root = Role("")
         self.with_needs: dict[Contender, None] = {}
+        # The policies that set `user_limit` or `user_jobs`, by role.
+        self.user_caps: dict[str, RolePolicy] = {}
         self.past = Past({})
         # Incremented when the active contenders or a policy change.
         self.version = 0
@@ -358,6 +360,9 @@ class Roster:
         policy.check(role)
         known = self._ensure_role(role)
         known.policy = policy
+        self.user_caps.pop(role, None)
+        if policy.user_limit or policy.user_jobs is not None:
+            self.user_caps[role] = policy
         self.version += 1
         self._prune(known)
 

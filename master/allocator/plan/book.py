@@ -17,7 +17,6 @@ from dataclasses import replace
 from fractions import Fraction
 from typing import Final, TypeAlias
 
-from master.allocator.headroom import ESSENTIAL
 from master.allocator.plan.groups import DEFAULT_SLOT, NO_SIZE, Meter, Size, Vector
 from master.allocator.plan.limits import Limit, Others, tightest
 from master.allocator.plan.model import Group, Plan
@@ -25,7 +24,7 @@ from master.allocator.plan.room import LenderSets, Room
 from master.allocator.plan.slots import Slots, convert
 from master.allocator.plan.targets import Calculator, Target
 from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
-from master.allocator.quantities import Quantities, add, whole
+from master.allocator.quantities import ESSENTIAL, Quantities, add, whole
 from mesos_py.allocation import AgentRow
 from mesos_py.resources.vector import MILLI
 

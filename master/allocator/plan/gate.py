@@ -73,6 +73,7 @@ class PlanGate(Gate):
                     demand.state(one, book.group.name, self._now_s) is State.HUNGRY
                     and demand.can_use(one, free)
                     and not exclusion(one, agent, headroom.reservations)
+                    and not (headroom.users and headroom.users.why_exhausted(one))
                     and not headroom.in_the_way(one, agent, "long")
                     and blocked_until(one.refusals.get(agent_id, ()), free, self._now_s) is None
                     and not headroom.refusal(one, agent, demand.task_size(one) or {"cpus": 1})

@@ -16,7 +16,7 @@ from itertools import chain
 from typing import Final
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import ESSENTIAL, Headroom, Part, Stage
+from master.allocator.headroom import Headroom, Part, Stage
 from master.allocator.needs import allocated, unmet
 from master.allocator.plan import advance_reservations, reasons
 from master.allocator.plan.blocked import Blocked
@@ -24,7 +24,7 @@ from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
-from master.allocator.quantities import Quantities, add, cap_scalars, covers
+from master.allocator.quantities import ESSENTIAL, Quantities, add, cap_scalars, covers
 from master.allocator.roles import Contender
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.scheduler import Scheduler

@@ -23,6 +23,7 @@ from master.allocator.scheduler.policy import Policy, Pool, Ranking
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Key, Node, ShareTree
 from master.allocator.scheduler.waits import Wait
+from master.allocator.user_caps import UserCaps
 from mesos_py.allocation import AllocatorOptions, ClusterView, Need
 from mesos_py.resources import Resources
 
@@ -192,6 +193,8 @@ class Survey:
         book, state, reach = self.book, self._policy.state, self._policy.reach
         # Cache the eligible agents and the demand, which are the same for most frameworks.
         known: dict[object, tuple[Mask, Quantities]] = {}
+        roster = self._policy.roster
+        caps = UserCaps(roster, self._policy.view) if roster.user_caps else None
         for contender in state.all_members():
             kind = state.demand.state(contender, book.group.name, self._policy.now_s)
             if kind is State.COMMITTING:
@@ -206,9 +209,14 @@ class Survey:
             mask, everything = known[key]
             if everything:
                 more = subtract(everything, self.holdings.get(contender, {}))
+                count = times_in(everything, size) if caps else 0
+                most = caps.take(contender, Need("", Resources(size)), count) if caps else 0
+                if most < count:
+                    more = scaled(size, most)
+                else:
+                    self._unbounded.add(book.leaf(contender.role).index)
                 self.wants.append(Want(contender, mask, more))
                 self.inferred[contender] = more
-                self._unbounded.add(book.leaf(contender.role).index)
                 self._sizes.append((contender.role, size))
 
     def _everything(

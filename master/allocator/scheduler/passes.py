@@ -32,6 +32,7 @@ from master.allocator.scheduler.room import Request, RoomMaker
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
+from master.allocator.user_caps import UserCaps
 
 # The maximum number of tasks that one scheduling pass places, apart from gangs. Further tasks get
 # their resources through ordinary offers.
@@ -52,6 +53,9 @@ class Pass:
         self.model = model
         self.preemptor = Preemptor(model, vacancies, preemption)
         self.verdicts = {wait: Verdict(wait.count) for wait in model.policy.waits}
+        self.verdicts |= {wait: Verdict(wait.count, "limit") for wait in model.policy.capped}
+        # Unlike `Policy.caps`, this also counts future starts, so nobody books beyond a cap.
+        self._bookable = UserCaps(model.policy.roster, model.policy.view)
         self.unbound: set[Booking] = set()
         self._policy = model.policy
         self._review_s = math.inf
@@ -92,7 +96,7 @@ class Pass:
         self._serve_reservations()
         self._serve_guarantees()
         self._serve_bookings()
-        waiting = {wait.contender for wait in (*waits, *self._policy.impossible)}
+        waiting = {wait.contender for wait in (*self.verdicts, *self._policy.impossible)}
         contenders = self._policy.roster.all_contenders()
         idle = (each for each in contenders if each.contending and each not in waiting)
         # Skip a framework that has all the tasks it declared and that declines offers.
@@ -241,7 +245,7 @@ class Pass:
     def _confirm(self, wait: Wait) -> None:
         """Rebook the resources preempted for `wait`, if they are still wanted and allowed."""
         model, verdict = self.model, self.verdicts[wait]
-        count = wait.count if wait.need.gang else wait.paid
+        count = self._policy.within_caps(wait, wait.count if wait.need.gang else wait.paid)
         mark, first = model.mark(), len(model.bookings)
         # Prefer resources that have become free elsewhere, so that the victims can keep running.
         # Skip the agents that are booked for other work.
@@ -270,6 +274,11 @@ class Pass:
         placed, `wait` is marked as blocked, unless the search covered only the given `pools`.
         """
         model, verdict, is_gang = self.model, self.verdicts[wait], wait.need.gang
+        most = self._policy.within_caps(wait, verdict.left)
+        if wait in self._policy.capped:
+            verdict.obstacle = "limit"
+            return 0
+        count, preempt_count = min(count, most), min(preempt_count, most)
         mark, first = model.mark(), len(model.bookings)
         verdict.is_guaranteed = units_within_guarantee(self._policy, wait) >= wait.together
         is_entitled = (
@@ -311,6 +320,8 @@ class Pass:
     ) -> None:
         verdict = self.verdicts[wait]
         verdict.left -= len(bookings)
+        for caps in (self._policy.caps, self._bookable):
+            caps.start(wait.contender, wait.need, len(bookings))
         for booking in bookings:
             has_cost = booking.is_borrowing or bool(verdict.victims)
             booking.is_firm = is_firm or wait.need.gang or has_cost
@@ -361,5 +372,7 @@ class Pass:
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:
             verdict.could_borrow = self.lending.could_borrow(wait, self._placer.fits)
-        if verdict.obstacle != "filtered" and not wait.is_guess:
+        count, _ = self._bookable.fitting(wait.contender, wait.need, wait.together)
+        if count and verdict.obstacle != "filtered" and not wait.is_guess:
             self._booker.book(wait, verdict)
+            self._bookable.start(wait.contender, wait.need, count if verdict.future else 0)

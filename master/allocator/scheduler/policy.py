@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple, Protocol
@@ -21,6 +21,7 @@ from master.allocator.scheduler.demand import Want, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
+from master.allocator.user_caps import UserCaps
 from mesos_py.allocation import AllocatorOptions, ClusterView, Tenant
 from mesos_py.policy import ancestors, is_under
 from mesos_py.resources import vector
@@ -118,6 +119,7 @@ class Policy:
             demand.
         impossible: The waiting requests that could never start.
         displaced: For a waiting service, the instances on draining agents that it replaces.
+        capped: The requests that a per-user cap holds back, each with the reason.
         is_paused: Whether preemption is suspended.
         allows_loans: Whether short tasks may borrow the CPUs of running tasks.
         is_hurried: Whether `Terms.is_prompt` is set for some role.
@@ -152,6 +154,9 @@ class Policy:
         for wait in waits:
             (self.waits if self.could_start(wait) else self.impossible).append(wait)
         self.displaced = self._find_displaced()
+        self.caps, self.capped = UserCaps(roster, view), dict[Wait, str]()
+        if roster.user_caps:
+            self.waits = [wait for wait in self.waits if self.within_caps(wait, wait.count)]
         self.pools = self._make_pools()
 
     def _find_displaced(self) -> dict[Wait, list[Tenant]]:
@@ -185,7 +190,20 @@ class Policy:
             held = holdings.get(contender, {})
             return {n: m - held.get(n, 0) for n, m in self._ceilings[contender.role].items()}
 
-        return waiting_wants(self.waits, self.reach, agents, allowed)
+        waits = self.waits
+        if self.roster.user_caps:
+            caps = UserCaps(self.roster, self.view)
+            waits = [w for w in waits if not w.is_guess and self.agents_for(w) & agents]
+            waits.sort(key=lambda wait: wait.rank, reverse=True)
+            waits = [replace(w, count=caps.take(w.contender, w.need, w.count)) for w in waits]
+        return waiting_wants(waits, self.reach, agents, allowed)
+
+    def within_caps(self, wait: Wait, count: int) -> int:
+        """Return how many of `count` tasks the per-user caps allow. If none, record the reason."""
+        most, why = self.caps.fitting(wait.contender, wait.need, count)
+        if why and not most:
+            self.capped[wait] = why
+        return most
 
     def could_start(self, wait: Wait) -> bool:
         """Return whether the next task or gang of `wait` could start on an empty cluster."""

@@ -46,6 +46,8 @@ def describe(done: Pass, wait: Wait) -> str:
         return f"{tasks} {'task is' if tasks == 1 else 'tasks are'} being preempted for it"
     if any(each.state is State.FREEING for each in bookings):
         return "it starts as soon as the tasks that are being stopped have exited"
+    if why := done.model.policy.capped.get(wait):
+        return f"{why} (limit)"
     if not verdict.obstacle:
         agents = len({each.agent_id for each in bookings})
         where = "1 agent" if agents == 1 else f"{agents} agents"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from master.allocator import user_caps
 from master.core.offers import offer_lifecycle, offer_metrics, operation_status, resource_operations
 from master.core.offers.launch_plan import LaunchPlan, Reason, launch
 from master.core.state.cluster import Cluster
@@ -19,6 +20,7 @@ from mesos_py.errors import (
     shown,
 )
 from mesos_py.model.task_states import TASK_DROPPED, TASK_ERROR
+from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, total
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -58,6 +60,8 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
     plan = LaunchPlan(framework, c.agents[first.agent_id], first.role, offered, max_task_s)
     if max_task_s is not None:
         plan.short = not all(offer.backfill for offer in offers)
+    if c.policies and (cap := user_caps.job_cap(c.policies, plan.role)):
+        operations = _within_job_cap(c, framework, operations, cap, now)
     for operation in operations:
         apply(c, plan, operation, now)
     c.ledger.claim(first.agent_id, plan.claims, ids, None, plan.conversions)
@@ -76,6 +80,38 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
         _return_remainder(c, plan, call, first, offered, now)
     for info, reason, error in plan.errors:
         fail(c, plan, info, reason, error, now)
+
+
+def _within_job_cap(
+    c: Cluster,
+    framework: Framework,
+    operations: list[pb.Offer.Operation],
+    cap: tuple[str, int],
+    now: Now,
+) -> list[pb.Offer.Operation]:
+    """Drop the tasks and task groups that exceed `user_jobs`, and return the other operations."""
+    (role, most), user = cap, c.user_of(framework)
+    own = [f for f in c.frameworks.values() if c.user_of(f) == user] if user else [framework]
+    jobs = user_caps.jobs_in([t for f in own for t in c.ledger.tenants_of(f.framework_id)], role)
+
+    def admits(tasks: Iterable[pb.TaskInfo]) -> bool:
+        units = [(info.task_id.value, unit_labels(info.labels)) for info in tasks]
+        new = {user_caps.job_of(framework.framework_id, t, u) for t, u in units if not u.service}
+        new -= jobs
+        if new and len(jobs) + len(new) > most:
+            _drop(c, framework, tasks, user_caps.job_cap_reason(role, most), now)
+            return False
+        jobs.update(new)
+        return True
+
+    kept = []
+    for operation in operations:
+        if operation.type == _LAUNCH:
+            infos = [info for info in operation.launch.task_infos if admits([info])]
+            operation.launch.CopyFrom(Operation.Launch(task_infos=infos))
+        if operation.type == _LAUNCH or admits(tasks_of(operation)):
+            kept.append(operation)
+    return kept
 
 
 def _return_remainder(
@@ -172,20 +208,27 @@ def refuse_all(
     for operation in call.operations:
         if operation.type not in LAUNCHES:
             operation_status.refuse(c, framework, operation, error)
-        for info in tasks_of(operation):
-            if info.task_id.value in framework.tasks:
-                # A duplicate call must not report the original task as dropped.
-                c.drop("refused-task-lives", task=info.task_id.value)
-                continue
-            status = master_updates.master_status(
-                info.task_id.value,
-                info.agent_id.value,
-                master_updates.for_framework(framework, TASK_DROPPED),
-                pb.TaskStatus.REASON_INVALID_OFFERS,
-                error.message,
-                now,
-            )
-            master_updates.send(c, framework, status)
+        _drop(c, framework, tasks_of(operation), error.message, now)
+
+
+def _drop(
+    c: Cluster, framework: Framework, tasks: Iterable[pb.TaskInfo], why: str, now: Now
+) -> None:
+    """Report that tasks were not launched, but may be launched on a later offer."""
+    for info in tasks:
+        if info.task_id.value in framework.tasks:
+            # A duplicate call must not report the original task as dropped.
+            c.drop("refused-task-lives", task=info.task_id.value)
+            continue
+        status = master_updates.master_status(
+            info.task_id.value,
+            info.agent_id.value,
+            master_updates.for_framework(framework, TASK_DROPPED),
+            pb.TaskStatus.REASON_INVALID_OFFERS,
+            why,
+            now,
+        )
+        master_updates.send(c, framework, status)
 
 
 def apply(c: Cluster, plan: LaunchPlan, operation: pb.Offer.Operation, now: Now) -> None:
