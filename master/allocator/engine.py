@@ -12,7 +12,6 @@ No other pair can have become grantable, so the cost is proportional to the chan
 from __future__ import annotations
 
 import math
-from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
@@ -41,7 +40,7 @@ from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.scheduler.shares import Key, ShareTree
 from master.allocator.scheduler.waits import Wait
 from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
-from master.allocator.sorter import OnFailure, Shares, Sorter
+from master.allocator.sorter import DrfSorter, OnFailure, Shares, Sorter
 from mesos_py.allocation import (
     AgentChanged,
     AgentRemoved,
@@ -89,10 +88,10 @@ REUSE_PER_WAIT_S: Final = 0.01
 
 
 class Engine(Allocator):
-    """Base allocator that implements everything except the ordering of frameworks.
+    """The base of the built-in allocators, which orders frameworks by weighted DRF by default.
 
     On each agent, the resources that `Scheduler` has booked are granted first. Each framework then
-    gets all that `Headroom` allows, in the order that the subclass's `make_ranking` defines.
+    gets all that `Headroom` allows, in the order that `make_ranking` defines.
     """
 
     # Whether frameworks are ordered by priority or by lottery. See `Ranking`.
@@ -133,12 +132,13 @@ class Engine(Allocator):
         self._cycles = 0
         self._grants = 0
 
-    @abstractmethod
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         """Build the framework order for one cycle.
 
         Must have no side effects, because `explain` also calls it.
         """
+        shares = self.shares_now(view)
+        return DrfSorter(self.roster.root, view, shares, grants_made, on_failure, self.by_priority)
 
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`. The default is false.

@@ -14,8 +14,6 @@ from itertools import zip_longest
 
 from master.allocator.engine import Engine
 from master.allocator.scheduler.policy import FrameworkRole
-from master.allocator.sorter import OnFailure, PrioritySorter, Sorter
-from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
 
 
@@ -23,11 +21,6 @@ class PriorityAllocator(Engine):
     """An allocator that offers resources to the highest-priority role and framework first."""
 
     by_priority = True
-
-    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
-        return PrioritySorter(
-            self.roster.root, view, self.shares_now(view), grants_made, on_failure
-        )
 
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         if one.role == other.role:

@@ -20,7 +20,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from operator import attrgetter, itemgetter
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Literal, Protocol, TypeAlias
 
 from master.allocator.past_usage import Past, with_past
 from master.allocator.quantities import add
@@ -29,9 +29,10 @@ from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
-# Level (the lowest first), share, has declined, number of the last grant, name.
+# Level (the negated priority, or 0), share, has declined, number of the last grant, name.
 Key: TypeAlias = tuple[int, float, bool, int, str]
 Tie: TypeAlias = tuple[bool, int, str]
+Kind: TypeAlias = Literal["role", "own", "user", "framework"]
 # Callback that receives a framework ID and the exception that its record raised.
 OnFailure: TypeAlias = Callable[[str, Exception], None]
 
@@ -80,13 +81,31 @@ def dominant(held: Mapping[str, int], totals: Mapping[str, float]) -> float:
 
 
 class Node:
-    """The share and sort key of a role or framework during a cycle."""
+    """A framework or a group of frameworks, with its share and sort key during a cycle.
 
-    __slots__ = ("_held", "_own", "_totals", "key", "share")
+    Attributes:
+        kind: "role" includes the subroles, and "own" has only the role's own frameworks.
+        members: The frameworks of a "user" node.
+        contender: The framework of a "framework" node.
+        children: The sorted nodes of the next level, which are built on first use.
+    """
 
     def __init__(
-        self, held: Mapping[str, int], totals: Mapping[str, float], level: int, tie: Tie
+        self,
+        kind: Kind,
+        role: Role,
+        parent: Node | None,
+        held: Mapping[str, int],
+        totals: Mapping[str, float],
+        level: int,
+        tie: Tie,
     ) -> None:
+        self.kind = kind
+        self.role = role
+        self.parent = parent
+        self.members: list[Contender] | None = None
+        self.contender: Contender | None = None
+        self.children: list[Node] | None = None
         self._held = held
         self._own: dict[str, int] | None = None
         self._totals = totals
@@ -105,38 +124,6 @@ class Node:
                 share = fraction
         self.share = share
         self.key = (self.key[0], share, False, number, self.key[4])
-
-
-class FrameworkNode(Node):
-    """A framework's node in the sorter; `group` is the node of its role."""
-
-    __slots__ = ("contender", "group")
-
-    contender: Contender
-    group: RoleNode
-
-
-class RoleNode(Node):
-    """A node of the sorter's tree that groups frameworks.
-
-    The node normally stands for a role with all its subroles. If `own` is set, it excludes the
-    subroles. If `members` is set, it stands for the frameworks of one user in the role.
-    """
-
-    __slots__ = ("below", "branches", "frameworks", "members", "own", "parent", "role", "siblings")
-
-    members: list[Contender] | None
-
-    role: Role
-    own: bool
-    branches: bool
-    parent: RoleNode | None
-    # The sorted list that contains this node.
-    siblings: list[RoleNode]
-    # The sorted children, built lazily. If `branches` is set, the children are subroles or users,
-    # stored in `below`. Otherwise the children are stored in `frameworks`.
-    below: list[RoleNode] | None
-    frameworks: list[FrameworkNode] | None
 
 
 class Sorter(Protocol):
@@ -169,6 +156,8 @@ class DrfSorter:
 
     Usage is read from the view lazily, once per cycle. Grants are added locally because the ledger
     records them only after the cycle. No external state is modified.
+
+    With `by_priority`, siblings are ordered by descending priority before their shares count.
     """
 
     def __init__(
@@ -178,6 +167,7 @@ class DrfSorter:
         shares: Shares,
         grants_made: int,
         on_failure: OnFailure,
+        by_priority: bool = False,
     ) -> None:
         self._view = view
         self._shares = shares
@@ -186,26 +176,11 @@ class DrfSorter:
         self._on_failure = on_failure
         self._number = grants_made
         self._size = root.competing
-        # `_own` has the virtual leaves for the direct frameworks of roles with subroles.
-        self._by_role: dict[str, RoleNode] = {}
-        self._own: dict[str, RoleNode] = {}
-        self._by_user: dict[tuple[str, str], RoleNode] = {}
-        self._by_contender: dict[Contender, FrameworkNode] = {}
-        self._top = self._children(root, None)
-
-    # --- Hooks for subclasses --------------------------------------------------------------------
-
-    def level_of_role(self, role: Role) -> int:
-        """Return the role's level. Lower levels sort first among siblings, regardless of share."""
-        return 0
-
-    def level_of(self, contender: Contender) -> int:
-        """Return the framework's level. Lower levels sort first within a role."""
-        return 0
-
-    def level_text(self, winner: int, other: int) -> str:
-        """Explain an ordering that was decided by level."""
-        return f"level {winner} before {other}"
+        self._priority_sign = -1 if by_priority else 0
+        # The nodes built so far. Groups are keyed by kind, role and user.
+        self._groups: dict[tuple[str, str, str], Node] = {}
+        self._leaves: dict[Contender, Node] = {}
+        self._top = self._children(Node("role", root, None, {}, {}, 0, (False, 0, "")))
 
     # --- Order -----------------------------------------------------------------------------------
 
@@ -213,37 +188,30 @@ class DrfSorter:
         self, only: Collection[Contender] | None = None, agent_id: str = ""
     ) -> Iterator[Contender]:
         if only is not None and len(only) * _SPARSE < self._size:
-            yield from self._sorted(only)
-            return
-        waiting = [iter(self._top)]
+            paths = [([node.key for node in self._path(each)], each) for each in only]
+            return iter([each for keys, each in sorted(paths, key=itemgetter(0)) if keys])
+        return self._walk(self._top, only)
+
+    def _walk(self, nodes: list[Node], only: Collection[Contender] | None) -> Iterator[Contender]:
+        waiting = [iter(nodes)]
         while waiting:
             for node in waiting[-1]:
-                if node.branches:
-                    waiting.append(iter(self._below(node)))
+                if node.contender is None:
+                    waiting.append(iter(node.children or self._children(node)))
                     break
-                for leaf in node.frameworks or self._frameworks(node):
-                    if only is None or leaf.contender in only:
-                        yield leaf.contender
+                if only is None or node.contender in only:
+                    yield node.contender
             else:
                 waiting.pop()
 
     def charge(self, contender: Contender, granted: Resources) -> None:
         """Add a grant to the shares of the framework and its roles, and re-sort them."""
         self._number = number = self._number + 1
-        leaf = self._by_contender.get(contender) or self._node_of(contender)
-        if leaf is None:
-            return
         scalars = granted.plain.scalars.items()
-        frameworks = leaf.group.frameworks or self._frameworks(leaf.group)
-        # The framework that got the grant is usually first, so check that before a binary search.
-        del frameworks[
-            0 if frameworks[0] is leaf else bisect_left(frameworks, leaf.key, key=_by_key)
-        ]
-        leaf.charge(scalars, number)
-        insort(frameworks, leaf, key=_by_key)
-        node: RoleNode | None = leaf.group
-        while node is not None:
-            siblings = node.siblings
+        node = self._leaves.get(contender) or self._leaf(contender)
+        while node is not None and node.parent is not None:
+            siblings = node.parent.children or []
+            # The node that got the grant is usually first, so check that before a binary search.
             del siblings[0 if siblings[0] is node else bisect_left(siblings, node.key, key=_by_key)]
             node.charge(scalars, number)
             insort(siblings, node, key=_by_key)
@@ -260,15 +228,14 @@ class DrfSorter:
         if self._past:
             text = f"current plus past {text}"
         if theirs.key[0] != mine.key[0]:
-            text = self.level_text(theirs.key[0], mine.key[0])
+            text = f"priority {-theirs.key[0]} before {-mine.key[0]}"
         elif theirs.share == mine.share:
             text = f"the same usage, {mine.share:.1%}, and waiting longer"
-        if isinstance(theirs, RoleNode) and isinstance(mine, RoleNode):
-            names = theirs.role.name, mine.role.name
-            if theirs.members is not None:
-                text += ", comparing their users"
-            elif names != (winner.role, contender.role):
-                text += f", comparing role {names[0]!r} and role {names[1]!r}"
+        names = theirs.role.name, mine.role.name
+        if theirs.kind == "user":
+            text += ", comparing their users"
+        elif names != (winner.role, contender.role):
+            text += f", comparing role {names[0]!r} and role {names[1]!r}"
         return text
 
     def positions(self) -> Positions:
@@ -277,32 +244,54 @@ class DrfSorter:
         while waiting:
             siblings = waiting.pop()
             for position, node in enumerate(siblings, 1):
-                if not node.own:
+                if node.kind == "role":
                     found[node.role.name, ""] = position, len(siblings)
-                if node.branches and not self._has_users(node):
-                    waiting.append(self._below(node))
+                if node.kind == "role" and node.role.branches:
+                    waiting.append(self._children(node))
                     continue
-                groups = self._below(node) if node.branches else [node]
-                frameworks = [leaf for group in groups for leaf in self._frameworks(group)]
-                for own_position, leaf in enumerate(frameworks, 1):
-                    key = node.role.name, leaf.contender.framework_id
-                    found[key] = own_position, len(frameworks)
+                frameworks = list(self._walk([node], None))
+                for own_position, each in enumerate(frameworks, 1):
+                    found[each.role, each.framework_id] = own_position, len(frameworks)
         return found
 
     # --- The tree --------------------------------------------------------------------------------
 
-    def _below(self, node: RoleNode) -> list[RoleNode]:
-        if node.below is None:
-            is_users = self._has_users(node)
-            node.below = self._users(node) if is_users else self._children(node.role, node)
-        return node.below
+    def _children(self, node: Node) -> list[Node]:
+        if node.children is None:
+            if node.kind == "role" and node.role.branches:
+                node.children = self._subroles(node)
+            elif node.kind != "user" and node.role.has_user_level:
+                node.children = self._users(node)
+            else:
+                node.children = self._frameworks(node)
+            node.children.sort(key=_by_key)
+        return node.children
 
-    def _has_users(self, node: RoleNode) -> bool:
-        """Return whether the children of a branching node are users, and not subroles."""
-        return node.own or not node.role.branches
+    def _subroles(self, parent: Node) -> list[Node]:
+        found, own = [], [parent.role] if parent.role.contending else []
+        for role in [each for each in parent.role.children.values() if each.competing] + own:
+            try:
+                found.append(node := self._role_node(role, parent))
+                self._groups[node.kind, role.name, ""] = node
+            except Exception as error:
+                for broken in own if role is parent.role else list(role.subtree()):
+                    for framework_id in broken.contending:
+                        self._on_failure(framework_id, error)
+        return found
 
-    def _users(self, parent: RoleNode) -> list[RoleNode]:
-        role, siblings = parent.role, list[RoleNode]()
+    def _role_node(self, role: Role, parent: Node) -> Node:
+        name = role.name
+        if role is parent.role:
+            held = with_past(self._view.held_by_role(name), self._past.in_role.get(name))
+            tie = role.own_declined(), role.own_granted_at, name + "/."
+            return Node("own", role, parent, held, self._totals, 0, tie)
+        held = with_past(self._view.held_under(name), self._past.under_role.get(name))
+        level = self._priority_sign * role.policy.priority
+        tie = role.declined(), role.granted_at, name
+        return Node("role", role, parent, held, self._shares.scaled(role.weight), level, tie)
+
+    def _users(self, parent: Node) -> list[Node]:
+        role, found = parent.role, []
         held: dict[str, dict[str, int]] = {}
         active: dict[str, list[Contender]] = {}
         for contender in role.members.values():
@@ -314,160 +303,45 @@ class DrfSorter:
             if contender.contending:
                 active.setdefault(contender.user, []).append(contender)
         for user, members in active.items():
+            level = min([self._priority_sign * each.priority for each in members])
             tie = all(m.declined for m in members), max(m.granted_at for m in members), user
             usage = with_past(held[user], self._past.of_owner.get((role.name, user)))
-            node = RoleNode(usage, self._totals, min(map(self.level_of, members)), tie)
-            self._link(node, role, parent, siblings, own=True, branches=False)
-            node.members, self._by_user[role.name, user] = members, node
-        siblings.sort(key=_by_key)
-        return siblings
+            found.append(node := Node("user", role, parent, usage, self._totals, level, tie))
+            node.members, self._groups["user", role.name, user] = members, node
+        return found
 
-    def _children(self, role: Role, parent: RoleNode | None) -> list[RoleNode]:
-        siblings: list[RoleNode] = []
-        for child in role.children.values():
-            if child.competing:
-                self._add(child, parent, siblings)
-        if role.contending:
-            self._add(role, parent, siblings, own=True)
-        siblings.sort(key=_by_key)
-        return siblings
+    def _frameworks(self, parent: Node) -> list[Node]:
+        role, found = parent.role, []
+        for contender in parent.members or role.contending.values():
+            try:
+                held = self._view.held(contender.framework_id, role.name)
+                if self._past.of_owner and len(role.users) > 1 and parent.kind != "user":
+                    # Each user in this role has one framework, so there are no user nodes. Add the
+                    # user's past usage to the framework's node instead.
+                    held = with_past(held, self._past.of_owner.get(contender.owner))
+                level = self._priority_sign * contender.priority
+                tie = contender.declined, contender.granted_at, contender.framework_id
+                leaf = Node("framework", role, parent, held, self._totals, level, tie)
+            except Exception as error:
+                self._on_failure(contender.framework_id, error)
+                continue
+            leaf.contender, self._leaves[contender] = contender, leaf
+            found.append(leaf)
+        return found
 
-    def _add(
-        self, role: Role, parent: RoleNode | None, siblings: list[RoleNode], own: bool = False
-    ) -> None:
-        try:
-            if own:
-                leaf = RoleNode(
-                    with_past(
-                        self._view.held_by_role(role.name), self._past.in_role.get(role.name)
-                    ),
-                    self._totals,
-                    0,
-                    (role.own_declined(), role.own_granted_at, role.name + "/."),
-                )
-            else:
-                leaf = RoleNode(
-                    with_past(
-                        self._view.held_under(role.name), self._past.under_role.get(role.name)
-                    ),
-                    self._shares.scaled(role.weight),
-                    self.level_of_role(role),
-                    (role.declined(), role.granted_at, role.name),
-                )
-        except Exception as error:
-            for node in (role,) if own else role.subtree():
-                for framework_id in node.contending:
-                    self._on_failure(framework_id, error)
-            return
-        branches = (not own and role.branches) or role.has_user_level
-        self._link(leaf, role, parent, siblings, own, branches)
-        (self._own if own else self._by_role)[role.name] = leaf
-
-    @staticmethod
-    def _link(
-        node: RoleNode,
-        role: Role,
-        parent: RoleNode | None,
-        siblings: list[RoleNode],
-        own: bool,
-        branches: bool,
-    ) -> None:
-        node.role = role
-        node.own = own
-        node.branches = branches
-        node.parent = parent
-        node.siblings = siblings
-        node.below = node.frameworks = node.members = None
-        siblings.append(node)
-
-    def _frameworks(self, node: RoleNode) -> list[FrameworkNode]:
-        if node.frameworks is None:
-            node.frameworks = []
-            for contender in node.members or node.role.contending.values():
-                framework_id = contender.framework_id
-                try:
-                    held = self._view.held(framework_id, contender.role)
-                    if self._past.of_owner and len(node.role.users) > 1 and node.members is None:
-                        # Each user in this role has one framework, so there are no user nodes. Add
-                        # the user's past usage to the framework's node instead.
-                        held = with_past(held, self._past.of_owner.get(contender.owner))
-                    leaf = FrameworkNode(
-                        held,
-                        self._totals,
-                        self.level_of(contender),
-                        (contender.declined, contender.granted_at, framework_id),
-                    )
-                except Exception as error:
-                    self._on_failure(framework_id, error)
-                    continue
-                leaf.contender = contender
-                leaf.group = node
-                node.frameworks.append(leaf)
-                self._by_contender[contender] = leaf
-            node.frameworks.sort(key=_by_key)
-        return node.frameworks
-
-    # --- Node lookup -----------------------------------------------------------------------------
-
-    def _node_of(self, contender: Contender) -> FrameworkNode | None:
-        """Return the contender's node, or None if it is inactive or a share is unreadable."""
-        leaf = self._by_contender.get(contender)
-        if leaf is None:
-            node = self._group(contender)
-            if node is not None:
-                self._frameworks(node)
-            leaf = self._by_contender.get(contender)
-        return leaf
-
-    def _group(self, contender: Contender) -> RoleNode | None:
-        node = None
-        for name in reversed(ancestors(contender.role)):
-            node = self._by_role.get(name)
-            if node is None:
-                return None
-            if node.branches:
-                self._below(node)
-        if node is not None and node.role.branches:
-            node = self._own.get(contender.role)
-        if node is None or not node.branches:
-            return node
-        self._below(node)
-        return self._by_user.get(contender.owner)
+    def _leaf(self, contender: Contender) -> Node | None:
+        """Build the nodes down to a framework. Return None if it is inactive or unreadable."""
+        keys = [("role", name, "") for name in reversed(ancestors(contender.role))]
+        keys += [("own", contender.role, ""), ("user", contender.role, contender.user)]
+        for key in keys:
+            if key in self._groups:
+                self._children(self._groups[key])
+        return self._leaves.get(contender)
 
     def _path(self, contender: Contender) -> list[Node]:
         """Return the nodes from the top-level role to the framework; empty if it has no node."""
-        leaf = self._node_of(contender)
-        if leaf is None:
-            return []
-        path: list[Node] = [leaf]
-        parent: RoleNode | None = leaf.group
-        while parent is not None:
-            path.append(parent)
-            parent = parent.parent
+        path, node = [], self._leaves.get(contender) or self._leaf(contender)
+        while node is not None and node.parent is not None:
+            path.append(node)
+            node = node.parent
         return path[::-1]
-
-    def _sorted(self, only: Collection[Contender]) -> list[Contender]:
-        found: list[tuple[tuple[Key, ...], Contender]] = []
-        for contender in only:
-            leaf = self._node_of(contender)
-            if leaf is None:
-                continue
-            if leaf.group.parent is None:
-                found.append(((leaf.group.key, leaf.key), contender))
-            else:
-                found.append((tuple(each.key for each in self._path(contender)), contender))
-        found.sort(key=itemgetter(0))
-        return [contender for _, contender in found]
-
-
-class PrioritySorter(DrfSorter):
-    """A sorter that orders by descending priority, then by weighted DRF."""
-
-    def level_of_role(self, role: Role) -> int:
-        return -role.policy.priority
-
-    def level_of(self, contender: Contender) -> int:
-        return -contender.priority
-
-    def level_text(self, winner: int, other: int) -> str:
-        return f"priority {-winner} before {-other}"

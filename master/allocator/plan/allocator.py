@@ -27,7 +27,7 @@ from master.allocator.scheduler.policy import Policy
 from master.allocator.scheduler.results import notices_of
 from master.allocator.scheduler.waits import Wait
 from master.allocator.share_report import Entitlement, EntitlementLookup
-from master.allocator.sorter import DrfSorter, OnFailure, Sorter
+from master.allocator.sorter import OnFailure, Sorter
 from mesos_py.allocation import (
     AgentChanged,
     AgentRemoved,
@@ -176,9 +176,7 @@ class PlanAllocator(Engine):
     # --- Allocation ------------------------------------------------------------------------------
 
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
-        def drf() -> DrfSorter:
-            return DrfSorter(self.roster.root, view, self.shares_now(view), grants_made, on_failure)
-
+        drf = partial(super().make_ranking, view, grants_made, on_failure)
         return drf() if self.state is None else LeafSorter(self.state, drf)
 
     def make_policy(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator
 from master.allocator.plan.book import Key
 from master.allocator.plan.state import PlanState
 from master.allocator.roles import Contender
-from master.allocator.sorter import DrfSorter, Positions
+from master.allocator.sorter import Positions, Sorter
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
@@ -16,13 +16,13 @@ from mesos_py.resources import Resources
 class LeafSorter:
     """A sorter that builds a `DrfSorter` lazily, for consumers that have several frameworks."""
 
-    def __init__(self, state: PlanState, make_sorter: Callable[[], DrfSorter]) -> None:
+    def __init__(self, state: PlanState, make_sorter: Callable[[], Sorter]) -> None:
         self._state = state
         self._make_sorter = make_sorter
-        self._sorter: DrfSorter | None = None
+        self._sorter: Sorter | None = None
         self._charges: list[tuple[Contender, Resources]] = []
 
-    def _drf(self) -> DrfSorter:
+    def _drf(self) -> Sorter:
         self._sorter = self._sorter or self._make_sorter()
         for contender, granted in self._charges:
             self._sorter.charge(contender, granted)
