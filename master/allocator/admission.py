@@ -12,18 +12,24 @@ without mandatory needs are ignored.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from master.allocator.free_totals import reserved_scalars
+from master.allocator.free_totals import UNCOUNTED, FreeTotals
+from master.allocator.quantities import add, count_fitting, dominant, scaled
+from master.allocator.quota import Quota
 from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Roster
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
-from mesos_py.policy import RolePolicy, ancestors
+from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, take_any, usable
 from mesos_py.resources.vector import EMPTY, milli_text
+
+# The key of the sum over all roles.
+_CLUSTER = ""
 
 
 @dataclass(slots=True)
@@ -83,7 +89,7 @@ class Admission:
             self.forget(row.framework_id)
             if waited:
                 self._newly_admitted.append(row.framework_id)
-        elif before is not None and _covers(before, needs):
+        elif before is not None and _tasks(needs) <= _tasks(before):
             self._changed = self._changed or needs != before
             self._admitted[row.framework_id] = needs
         else:
@@ -130,27 +136,27 @@ def mandatory_needs(row: FrameworkRow) -> tuple[Need, ...]:
     return tuple(one for one in row.needs if one.mandatory and one.count > 0 and one.resources)
 
 
-def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
-    """Return whether the new needs are a subset of the previous ones."""
-    previous: dict[Need, int] = {}
-    for need in before:
-        key = replace(need, count=1, name="", gang=False)
-        previous[key] = previous.get(key, 0) + need.count
-    for need in now:
-        key = replace(need, count=1, name="", gang=False)
-        previous[key] = previous.get(key, 0) - need.count
-        if previous[key] < 0:
-            return False
-    return True
+def _tasks(needs: Iterable[Need]) -> Counter[Need]:
+    """Count the tasks of each kind, regardless of how they are named and grouped."""
+    found: Counter[Need] = Counter()
+    for need in needs:
+        found[replace(need, count=1, name="", gang=False)] += need.count
+    return found
 
 
-@dataclass(slots=True)
-class _Item:
-    """A need to be packed; `size` is the dominant cluster share of one bundle."""
+class _Needed:
+    """The sums of some needs by role, which `Quota` reads as if the resources were held."""
 
-    row: FrameworkRow
-    need: Need
-    size: float
+    def __init__(self) -> None:
+        self.by_role: dict[str, dict[str, int]] = {}
+
+    def count(self, row: FrameworkRow, sign: int = 1) -> None:
+        for need in mandatory_needs(row):
+            for role in (*ancestors(need.role), _CLUSTER):
+                add(self.by_role.setdefault(role, {}), need.resources.scalars, sign * need.count)
+
+    def held_under(self, role: str) -> Mapping[str, int]:
+        return self.by_role.get(role, {})
 
 
 class Packing:
@@ -166,72 +172,42 @@ class Packing:
         self._policies = policies
         self._reservations = reservations
         self._total: dict[str, int] = {}
-        self._reserved_for: dict[str, dict[str, int]] = {}
+        self._idle = FreeTotals()
         for agent in self._agents.values():
-            _add(self._total, agent.total.scalars, 1)
-            for role, amounts in reserved_scalars(agent.total).items():
-                _add(self._reserved_for.setdefault(role, {}), amounts, 1)
+            add(self._total, agent.total.scalars)
+            self._idle.put(agent.agent_id, UNCOUNTED, agent.total)
+        # Limits are checked separately, and must not reduce the headroom for guarantees.
+        self._quota = Quota({r: replace(p, limit={}) for r, p in policies.items() if p.guarantee})
         self._rows: list[FrameworkRow] = []
-        self._capacity = {agent_id: agent.total for agent_id, agent in self._agents.items()}
+        self._empty = self._capacity = {a: agent.total for a, agent in self._agents.items()}
         # (framework ID, role, needs GPUs) -> eligible agents.
         self._usable: dict[tuple[str, str, bool], list[AgentRow]] = {}
-        # Role -> total mandatory needs of the role and its descendants.
-        self._needed: dict[str, dict[str, int]] = {}
+        self._needed = _Needed()
 
     def admit(self, row: FrameworkRow) -> str:
         """Pack the framework's needs. Return the reason if they do not fit, otherwise ""."""
-        reason = self._check_totals(row)
-        if reason:
-            return reason
-        items = self._items(row)
-        available, reason = self._pack(items, dict(self._capacity))
-        if reason and self._rows:
-            # Repacking everything, largest first, may still succeed.
-            everything = [item for one in self._rows for item in self._items(one)]
-            available, repack_error = self._pack([*everything, *items], self._empty())
-            if repack_error:
-                others = len(self._rows)
-                subject = "1 framework" if others == 1 else f"{others} frameworks"
-                return f"{reason}, given the needs of {subject} admitted earlier"
-            reason = ""
-        if reason:
-            return reason
-        self._capacity = available
-        self._rows.append(row)
-        for need in mandatory_needs(row):
-            self._count(need)
-        return ""
-
-    def _empty(self) -> dict[str, Resources]:
-        return {agent_id: agent.total for agent_id, agent in self._agents.items()}
-
-    def _count(self, need: Need) -> None:
-        for role in ancestors(need.role):
-            amounts = self._needed.setdefault(role, {})
-            _add(amounts, need.resources.scalars, need.count)
-
-    # --- Limits and guarantees -------------------------------------------------------------------
+        self._needed.count(row)
+        if reason := self._check_totals(row) or self._place(row):
+            self._needed.count(row, -1)
+        else:
+            self._rows.append(row)
+        return reason
 
     def _check_totals(self, row: FrameworkRow) -> str:
-        wanted: dict[str, dict[str, int]] = {}
-        for need in mandatory_needs(row):
-            for role in ancestors(need.role):
-                _add(wanted.setdefault(role, {}), need.resources.scalars, need.count)
-        for role, amounts in wanted.items():
-            policy = self._policies.get(role)
-            for name, limit in policy.limit.items() if policy is not None else ():
-                needed = self._needed.get(role, {}).get(name, 0) + amounts.get(name, 0)
-                if amounts.get(name, 0) and needed > limit:
+        """Name the limit or guarantee that the framework's needs would break, or return ""."""
+        mine = _Needed()
+        mine.count(row)
+        for role, amounts in mine.by_role.items():
+            for name, limit in self._policies.get(role, DEFAULT_POLICY).limit.items():
+                if name in amounts and (needed := self._needed.by_role[role][name]) > limit:
                     return (
                         f"{milli_text(needed)} {name} are mandatory in role {role!r}, "
                         f"which is limited to {milli_text(limit)}"
                     )
-        mine: dict[str, int] = {}
-        for need in mandatory_needs(row):
-            _add(mine, need.resources.scalars, need.count)
-        for name, milli in mine.items():
-            available = self._total.get(name, 0)
-            needed = self._claimed(name, wanted)
+        self._quota.begin(self._needed, {}, self._idle.reserved)
+        for name, milli in mine.held_under(_CLUSTER).items():
+            available, (_, headroom) = self._total.get(name, 0), self._quota.surplus(name)
+            needed = self._needed.by_role[_CLUSTER][name] + headroom
             if needed > available:
                 return (
                     f"it needs {milli_text(milli)} {name}, or {milli_text(needed)} including "
@@ -239,76 +215,37 @@ class Packing:
                 )
         return ""
 
-    def _claimed(self, name: str, wanted: Mapping[str, Mapping[str, int]]) -> int:
-        """Sum the cluster's mandatory needs and guarantees for a resource, including `wanted`."""
-        roles = {*self._needed, *wanted}
-        roles.update(role for role, one in self._policies.items() if name in one.guarantee)
-        for role in list(roles):
-            roles.update(ancestors(role))
-        # Bottom-up: a role claims the larger of its guarantee and the sum of its own needs and its
-        # children's claims.
-        claimed: dict[str, int] = {}
-        below: dict[str, int] = {}
-        for role in sorted(roles, key=lambda one: -one.count("/")):
-            needed = self._needed.get(role, {}).get(name, 0) + wanted.get(role, {}).get(name, 0)
-            policy = self._policies.get(role)
-            minimum = policy.guarantee.get(name, 0) if policy is not None else 0
-            # Reservations count towards the guarantee.
-            minimum = max(0, minimum - self._reserved(role, name))
-            own = needed - below.get(role, 0)
-            claim = max(minimum, own + claimed.get(role, 0))
-            above = role.rpartition("/")[0]
-            claimed[above] = claimed.get(above, 0) + claim
-            below[above] = below.get(above, 0) + needed
-        return claimed.get("", 0)
+    def _place(self, row: FrameworkRow) -> str:
+        reason = self._pack([row], dict(self._capacity))
+        if not (reason and self._rows):
+            return reason
+        # Repacking everything, largest first, may still succeed.
+        if not self._pack([*self._rows, row], dict(self._empty)):
+            return ""
+        subject = "1 framework" if len(self._rows) == 1 else f"{len(self._rows)} frameworks"
+        return f"{reason}, given the needs of {subject} admitted earlier"
 
-    def _reserved(self, role: str, name: str) -> int:
-        """Return the quantity reserved for the role and its descendants."""
-        return sum(
-            amounts.get(name, 0)
-            for owner, amounts in self._reserved_for.items()
-            if role in ancestors(owner)
-        )
-
-    # --- Bin packing -----------------------------------------------------------------------------
-
-    def _items(self, row: FrameworkRow) -> list[_Item]:
-        return [
-            _Item(
-                row,
-                need,
-                max(
-                    (
-                        milli / max(self._total.get(name, 0), 1)
-                        for name, milli in need.resources.scalars.items()
-                    ),
-                    default=0.0,
-                ),
-            )
-            for need in mandatory_needs(row)
-        ]
-
-    def _pack(
-        self, items: list[_Item], available: dict[str, Resources]
-    ) -> tuple[dict[str, Resources], str]:
-        order = sorted(
-            items, key=lambda item: (not item.need.agent_id, not item.need.where, -item.size)
-        )
-        for item in order:
-            need, left = item.need, item.need.count
-            for agent in self._eligible_agents(item):
+    def _pack(self, rows: list[FrameworkRow], available: dict[str, Resources]) -> str:
+        """Pack needs into `available` and keep the result, or return why they do not fit."""
+        items = [(row, need) for row in rows for need in mandatory_needs(row)]
+        for row, need in sorted(items, key=lambda item: self._position(item[1])):
+            left = need.count
+            for agent in self._eligible_agents(row, need):
                 if need.where.allows(agent.agent_id, agent.host):
                     most = min(left, need.per_agent or left)
-                    left -= _fill(available, agent.agent_id, need, most, item.row.refines)
+                    left -= _fill(available, agent.agent_id, need, most, row.refines)
                 if not left:
                     break
             if left:
-                return available, _describe_misfit(item, left)
-        return available, ""
+                return _describe_misfit(need, left)
+        self._capacity = available
+        return ""
 
-    def _eligible_agents(self, item: _Item) -> list[AgentRow]:
+    def _position(self, need: Need) -> tuple[bool, bool, float]:
+        return not need.agent_id, not need.where, -dominant(need.resources.scalars, self._total)
+
+    def _eligible_agents(self, row: FrameworkRow, need: Need) -> list[AgentRow]:
         """Return eligible agents: dedicated ones first, those with unneeded GPUs last."""
-        need, row = item.need, item.row
         if need.agent_id:
             pinned = self._agents.get(need.agent_id)
             return self._allowed(row, need, (pinned,)) if pinned is not None else []
@@ -347,26 +284,13 @@ def _fill(
 ) -> int:
     """Place up to `count` bundles on the agent and return how many fit."""
     bundle, free = need.resources, for_role(available[agent_id], need.role, refines=refines)
-    amounts = usable(free)
-    if not amounts.contains(bundle):
-        return 0
-    if bundle.ranges or bundle.sets:
-        # A port or set item can be used only once.
-        count = 1
-    for name, milli in bundle.scalars.items():
-        count = min(count, amounts.scalars.get(name, 0) // milli)
-    used = {name: milli * count for name, milli in bundle.scalars.items()}
-    available[agent_id] -= take_any(free, Resources(used, bundle.ranges, bundle.sets)) or EMPTY
+    if count := min(count, count_fitting(usable(free), bundle)):
+        used = Resources(scaled(bundle.scalars, count), bundle.ranges, bundle.sets)
+        available[agent_id] -= take_any(free, used) or EMPTY
     return count
 
 
-def _describe_misfit(item: _Item, left: int) -> str:
-    need = item.need
+def _describe_misfit(need: Need, left: int) -> str:
     where = f"on agent {need.agent_id}" if need.agent_id else "on any eligible agent"
     what = f"{need.name!r} ({need.resources})" if need.name else str(need.resources)
     return f"{left} of {need.count} x {what} do not fit {where}"
-
-
-def _add(amounts: dict[str, int], scalars: Mapping[str, int], times: int) -> None:
-    for name, milli in scalars.items():
-        amounts[name] = amounts.get(name, 0) + milli * times

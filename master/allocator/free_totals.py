@@ -14,27 +14,6 @@ UNCOUNTED: Final = None
 SHARED: Final = ""
 
 
-class ReservedTotals:
-    """Totals of free reserved scalars on active agents, in thousandths, by role and name."""
-
-    def __init__(self) -> None:
-        self._agents: dict[str, dict[str, dict[str, int]]] = {}
-        self._roles: dict[str, dict[str, int]] = {}
-
-    def put(self, agent_id: str, free: Resources) -> None:
-        """Replace the agent's contribution with its current free resources."""
-        for role, amounts in self._agents.pop(agent_id, {}).items():
-            _add(self._roles, role, amounts, -1)
-        if not free.has_reserved:
-            return
-        found = self._agents[agent_id] = reserved_scalars(free)
-        for role, amounts in found.items():
-            _add(self._roles, role, amounts, 1)
-
-    def by_role(self) -> Mapping[str, Mapping[str, int]]:
-        return self._roles
-
-
 def reserved_scalars(bundle: Resources) -> dict[str, dict[str, int]]:
     """Group the reserved scalars of `bundle` by role and resource name."""
     found: dict[str, dict[str, int]] = {}
@@ -48,34 +27,34 @@ def reserved_scalars(bundle: Resources) -> dict[str, dict[str, int]]:
 class FreeTotals:
     """Running totals of free scalars on active agents, in thousandths.
 
-    Each agent belongs to one pool: SHARED, the role that it is dedicated to, or UNCOUNTED.
+    Attributes:
+        pools: The totals by pool. Each agent belongs to one pool: SHARED, the role that it is
+            dedicated to, or UNCOUNTED.
+        reserved: The totals of the reserved scalars, by role.
     """
 
     def __init__(self) -> None:
-        self._agents: dict[str, tuple[str | None, Mapping[str, int]]] = {}
-        self._pools: dict[str, dict[str, int]] = {}
+        self.pools: dict[str, dict[str, int]] = {}
+        self.reserved: dict[str, dict[str, int]] = {}
+        self._agents: dict[str, tuple[str | None, Resources]] = {}
 
-    def put(self, agent_id: str, pool: str | None, free: Mapping[str, int]) -> None:
-        """Replace the agent's contribution. `free` is stored and must not be mutated."""
+    def put(self, agent_id: str, pool: str | None, free: Resources) -> None:
+        """Replace the agent's contribution with its current free resources."""
         known = self._agents.get(agent_id)
-        if known is not None:
-            if known[0] == pool and known[1] is free:
-                return
-            self._add(known[0], known[1], -1)
-        self._agents[agent_id] = (pool, free)
-        self._add(pool, free, 1)
+        if known is None or known[0] != pool or known[1] is not free:
+            self.drop(agent_id)
+            self._agents[agent_id] = pool, free
+            self._count(pool, free, 1)
 
     def drop(self, agent_id: str) -> None:
-        known = self._agents.pop(agent_id, None)
-        if known is not None:
-            self._add(known[0], known[1], -1)
+        if known := self._agents.pop(agent_id, None):
+            self._count(known[0], known[1], -1)
 
-    def pools(self) -> Mapping[str, Mapping[str, int]]:
-        return self._pools
-
-    def _add(self, pool: str | None, free: Mapping[str, int], sign: int) -> None:
-        if pool is not None and free:
-            _add(self._pools, pool, free, sign)
+    def _count(self, pool: str | None, free: Resources, sign: int) -> None:
+        if pool is not None and free.scalars:
+            _add(self.pools, pool, free.scalars, sign)
+        for role, amounts in reserved_scalars(free).items() if free.has_reserved else ():
+            _add(self.reserved, role, amounts, sign)
 
 
 def _add(

@@ -10,13 +10,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 from master.allocator.admission import Admission
 from master.allocator.backlog import Backlog
-from master.allocator.free_totals import (
-    SHARED,
-    UNCOUNTED,
-    FreeTotals,
-    ReservedTotals,
-    reserved_scalars,
-)
+from master.allocator.free_totals import SHARED, UNCOUNTED, FreeTotals, reserved_scalars
 from master.allocator.holds import Holds
 from master.allocator.quantities import (
     ESSENTIAL,
@@ -113,8 +107,6 @@ class Headroom:
         # The CPUs that appear free but belong to lending tasks. They are counted only if some role
         # has a guarantee.
         self._on_loan = 0
-        self._free_totals = FreeTotals()
-        self._reserved = ReservedTotals()
         self._max_offer = dict(options.max_offer.scalars)
         self.admission = admission if admission is not None else Admission(roster, agents)
         # Agents on which quota constrained a role.
@@ -141,7 +133,6 @@ class Headroom:
         self.quota = Quota(policies)
         self.admission.set_policy(policies, self.reservations)
         self._free_totals = FreeTotals()
-        self._reserved = ReservedTotals()
         self._totals_stale = True
         self._constrained.clear()
         self._backlog = Backlog(self._role_maxima)
@@ -149,7 +140,6 @@ class Headroom:
 
     def remove_agent(self, agent_id: str) -> None:
         self._free_totals.drop(agent_id)
-        self._reserved.put(agent_id, EMPTY)
         self._constrained.pop(agent_id, None)
         self.admission.touch()
 
@@ -169,7 +159,7 @@ class Headroom:
             for agent_id in self._counted_agents() if self._totals_stale else changed:
                 self._refresh_totals(agent_id)
             self._totals_stale = False
-            self.quota.begin(view, self._free_totals.pools(), self._reserved.by_role())
+            self.quota.begin(view, self._free_totals.pools, self._free_totals.reserved)
 
     def load(self, calendar: Calendar) -> None:
         """Withhold booked resources from offers, and count them as used by their frameworks.
@@ -251,10 +241,11 @@ class Headroom:
         the free resources may fall short of that amount by `deficit`.
         """
         self._charge_bookings(bookings, -1)
+        self.quota.tolerate(deficit)
         try:
-            with self.quota.tolerating(deficit):
-                yield
+            yield
         finally:
+            self.quota.tolerate({})
             self._charge_bookings(bookings, 1)
 
     def tolerance(self, deficit: Quantities) -> Quantities:
@@ -293,14 +284,13 @@ class Headroom:
             if pool != SHARED and self.quota.has_unmet_guarantee:
                 self._backlog.update()
             self.quota.charge(contender.role, part.resources.scalars, pool)
-            if self.quota.guarantees:
-                self._free_totals.put(agent.agent_id, pool, left.scalars)
+            if self.quota.guarantees or agent.total.has_reserved:
+                self._free_totals.put(agent.agent_id, pool, left)
             if agent.total.has_reserved:
                 for owner, amounts in reserved_scalars(part.resources).items():
                     if self.quota.has_unmet_guarantee:
                         self._backlog.update()
                     self.quota.charge_reserved(contender.role, owner, amounts)
-                self._reserved.put(agent.agent_id, left)
 
     def _counted_agents(self) -> Iterable[str]:
         """Return the agents whose free resources affect quota."""
@@ -316,8 +306,7 @@ class Headroom:
             free = self._view.free(agent_id) if agent.active else EMPTY
         except Exception:  # Reported when the cycle reaches this agent.
             free = EMPTY
-        self._free_totals.put(agent_id, self._pool(agent), free.scalars)
-        self._reserved.put(agent_id, free)
+        self._free_totals.put(agent_id, self._pool(agent), free)
 
     def _pool(self, agent: AgentRow) -> str | None:
         owners = self.reservations.owners(agent)

@@ -15,11 +15,11 @@ that the role cannot use.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple, Protocol
 
 from master.allocator.free_totals import SHARED
+from master.allocator.quantities import add
 from mesos_py.policy import RolePolicy, ancestors
 
 _NOTHING: Mapping[str, Mapping[str, int]] = {}
@@ -150,12 +150,10 @@ class Quota:
                 node.error = error
         for pool, free in pools.items():
             for node in self.chain(pool) if pool != SHARED else ():
-                for name, milli in free.items():
-                    node.dedicated_free[name] = node.dedicated_free.get(name, 0) + milli
+                add(node.dedicated_free, free)
         for role, amounts in reserved.items():
             for node in self.chain(role):
-                for name, milli in amounts.items():
-                    node.held[name] = node.held.get(name, 0) + milli
+                add(node.held, amounts)
         for node in reversed(self._nodes.values()):
             for name in self._names:
                 self._raise_need(node, name, node.recompute(name))
@@ -244,21 +242,13 @@ class Quota:
         gaps = {name: milli - self._free.get(name, 0) for name, milli in self._needed.items()}
         return {name: milli for name, milli in gaps.items() if milli > 0}
 
-    @contextmanager
-    def tolerating(self, deficit: Mapping[str, int]) -> Iterator[None]:
+    def tolerate(self, deficit: Mapping[str, int]) -> None:
         """Compute caps that keep an existing deficit from growing, without repaying it.
 
         Moving resources from one framework to another takes nothing from a third role.
         """
-        if not deficit:
-            yield
-            return
-        self._tolerated = deficit
-        self._caps.clear()
-        try:
-            yield
-        finally:
-            self._tolerated = {}
+        if deficit != self._tolerated:
+            self._tolerated = deficit
             self._caps.clear()
 
     def breaks_guarantee(self, role: str, taken: Mapping[str, int], taker: str) -> bool:
