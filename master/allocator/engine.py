@@ -97,7 +97,6 @@ class Engine(Allocator):
     # Whether frameworks are ordered by priority or by lottery. See `Ranking`.
     by_priority: ClassVar[bool] = False
     by_chance: ClassVar[bool] = False
-    headroom_class: ClassVar[type[Headroom]] = Headroom
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         self.options = options if options is not None else AllocatorOptions()
@@ -105,7 +104,7 @@ class Engine(Allocator):
         self._agents: dict[str, AgentRow] = {}
         # Agents with free resources that no framework could use when last examined.
         self._open: dict[str, None] = {}
-        self._headroom = self.headroom_class(self.options, self.roster, self._agents)
+        self._headroom = Headroom(self.options, self.roster, self._agents)
         self._filters = Filters()
         self._guarantees = Guarantees(self.options, self.roster)
         self._failures = Failures()

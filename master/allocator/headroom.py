@@ -349,13 +349,11 @@ class Headroom:
 
     def is_unrestricted(self) -> bool:
         """Return whether any framework may take all unreserved resources that are not booked."""
-        return not (
-            self.has_rules
-            or self.reservations
-            or self.admission.waiting
-            or self._max_offer
-            or self.options.min_offer_share
-        )
+        return not (self.has_rules or self._restricts_offers())
+
+    def _restricts_offers(self) -> bool:
+        has_sizes = self._max_offer or self.options.min_offer_share
+        return bool(has_sizes or self.reservations or self.admission.waiting)
 
     def follows_only_targets(self) -> bool:
         """Return whether a resource plan is the only restriction on this allocation cycle.

@@ -28,6 +28,11 @@ def least(one: Quantities, other: Quantities) -> dict[str, int]:
     return {n: less for n, milli in one.items() if (less := min(milli, other.get(n, 0))) > 0}
 
 
+def tighter(one: Quantities, other: Quantities) -> dict[str, int]:
+    """Combine two sets of maximums, each of which omits the resources that it does not restrict."""
+    return {**one, **{name: min(milli, one.get(name, milli)) for name, milli in other.items()}}
+
+
 def scaled(amounts: Quantities, times: int) -> dict[str, int]:
     return {name: times * milli for name, milli in amounts.items()}
 

@@ -53,8 +53,8 @@ class PlanAllocator(Engine):
         state: The plan in force and its accounts, or None.
     """
 
-    _headroom: PlanHeadroom
-    headroom_class = PlanHeadroom
+    # The engine's `Headroom`, once a plan is in force.
+    _rules: PlanHeadroom
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         super().__init__(options)
@@ -70,7 +70,8 @@ class PlanAllocator(Engine):
     def set_plan(self, plan: Plan, interval: str = "", *, rebalance: bool = True) -> None:
         """Follow a plan from the next cycle on. Running tasks are charged to its consumers."""
         self.state, self._gate_class = self._new_state(plan, interval), PlanGate
-        self._headroom.set_state(self.state, self.scheduler)
+        rules = PlanHeadroom(self._headroom, self._headroom.admission, self.state, self.scheduler)
+        self._headroom = self._rules = rules
         self._take_effect(self.state, rebalance=rebalance)
 
     def switch(self, interval: str, now_s: float) -> None:
@@ -144,7 +145,7 @@ class PlanAllocator(Engine):
         if self.state is None:
             return
         for contender in change.deactivated:
-            for polled in self._headroom.polled.values():
+            for polled in self._rules.polled.values():
                 polled.pop(contender, None)
             self._demand.revive(contender)
             self._guesser.hurry(contender)
@@ -182,7 +183,7 @@ class PlanAllocator(Engine):
     def make_policy(
         self, view: ClusterView, rules: Headroom, waits: Sequence[Wait], now_s: float
     ) -> Policy:
-        if not (isinstance(rules, PlanHeadroom) and rules.has_plan):
+        if not isinstance(rules, PlanHeadroom):
             return super().make_policy(view, rules, waits, now_s)
         return self._retarget(PlanPolicy, view, rules.state, waits, now_s)
 
@@ -208,21 +209,21 @@ class PlanAllocator(Engine):
             self._unblock_s = now_s + state.refresh_s
             for book in state.books.values():
                 book.changed = False
-                self._awake.update(dict.fromkeys(self._headroom.unblocked(book)))
+                self._awake.update(dict.fromkeys(self._rules.unblocked(book)))
         return grants
 
     def _may_unblock(self, state: PlanState) -> bool:
         # With preferences, a change in one group can unblock a framework in another.
-        return any(self._headroom.blocked.values()) and any(b.changed for b in state.books.values())
+        return any(self._rules.blocked.values()) and any(b.changed for b in state.books.values())
 
     def _update_calendar(self, view: ClusterView, now_s: float, *, is_cycle: bool) -> None:
-        state, headroom, scheduler = self.state, self._headroom, self.scheduler
+        state, scheduler = self.state, self.scheduler
         if state is None:
             super()._update_calendar(view, now_s, is_cycle=is_cycle)
             return
         for contender, group in self._demand.due_polls(now_s):
-            if contender.contending and group in headroom.polled:
-                headroom.polled[group][contender] = None
+            if contender.contending and group in self._rules.polled:
+                self._rules.polled[group][contender] = None
         may_reclaim = is_cycle and not state.paused
         is_first = may_reclaim and self._has_new_rules
         if is_first or scheduler.guesses:
@@ -313,7 +314,8 @@ class PlanAllocator(Engine):
 
     def _dry_rules(self, state: PlanState, view: ClusterView, now_s: float) -> PlanHeadroom:
         self._reload_policies()
-        rules = self._headroom.copy_under(state, self.scheduler, view)
+        rules = PlanHeadroom(self._headroom, self._headroom.admission.copy(), state, self.scheduler)
+        rules.begin(view, ())
         self._retarget(Retargeting, view, state, self.scheduler.current(rules, now_s), now_s)
         return rules
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from master.allocator.plan.groups import DEFAULT_SLOT
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import UNLIMITED
-from master.allocator.quantities import Quantities, add, whole
+from master.allocator.quantities import Quantities, add, tighter, whole
 from master.allocator.roles import Contender, Roster
 from master.allocator.share_report import Entitlement
 
@@ -32,10 +32,7 @@ def of_role(state: PlanState, roster: Roster, role: str) -> Entitlement:
     """Return a role's ownership and limit. The lower of the plan and role policy limits applies."""
     known = roster.roles.get(role)
     owned, limit = of_consumer(state, role) if role in state.plan.consumers else ({}, {})
-    if known is not None:
-        for name, milli in known.policy.limit.items():
-            limit[name] = min(milli, limit.get(name, milli))
-    return Entitlement(owned, limit)
+    return Entitlement(owned, tighter(limit, known.policy.limit if known else {}))
 
 
 def of_frameworks(state: PlanState, roster: Roster) -> dict[tuple[str, str], Quantities]:

@@ -15,6 +15,7 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
+from master.allocator.admission import Admission
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom, Part, Stage
 from master.allocator.needs import allocated, unmet
@@ -24,7 +25,7 @@ from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
-from master.allocator.quantities import ESSENTIAL, Quantities, add, cap_scalars, covers
+from master.allocator.quantities import ESSENTIAL, Quantities, add, cap_scalars, covers, tighter
 from master.allocator.roles import Contender
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.scheduler import Scheduler
@@ -42,31 +43,23 @@ _SPARSE: Final = 8
 
 
 class PlanHeadroom(Headroom):
-    """A `Headroom` that also enforces a resource plan, once `set_state` has been called.
+    """A `Headroom` that also enforces a resource plan.
 
     Attributes:
         polled: By group, the idle frameworks that are due an offer to test their demand.
         blocked: By `Book` name, the frameworks from which the plan withheld free resources.
     """
 
-    has_plan = False
-
-    def set_state(self, state: PlanState, scheduler: Scheduler) -> None:
-        """Start enforcing the resource plan in `state`."""
-        self.has_plan, self.state, self._scheduler = True, state, scheduler
+    def __init__(
+        self, base: Headroom, admission: Admission, state: PlanState, scheduler: Scheduler
+    ) -> None:
+        super().__init__(base.options, base._roster, base._agents, admission)
+        self.now_s, self.state, self._scheduler = base.now_s, state, scheduler
         self.polled: dict[str, dict[Contender, None]] = {g.name: {} for g in state.plan.groups}
         self.blocked = {name: Blocked() for name in state.books}
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
-        if not self.has_plan:
-            return super().dry_run_copy(view)
-        return self.copy_under(self.state.copy(), self._scheduler, view)
-
-    def copy_under(self, state: PlanState, scheduler: Scheduler, view: ClusterView) -> PlanHeadroom:
-        """Return a copy that enforces the plan in `state`. The caller need not call `begin`."""
-        made = PlanHeadroom(self.options, self._roster, self._agents, self.admission.copy())
-        made.now_s = self.now_s
-        made.set_state(state, scheduler)
+        made = PlanHeadroom(self, self.admission.copy(), self.state.copy(), self._scheduler)
         made.begin(view, ())
         return made
 
@@ -77,12 +70,12 @@ class PlanHeadroom(Headroom):
         # Where each `has_room` search resumes, by `Book` name and framework: the last agent that
         # could fit a task, and the agents still to examine.
         self._searches: dict[tuple[str, Contender], tuple[str, Iterator[str]]] = {}
-        if self.has_plan and self.state.touched:
+        if self.state.touched:
             self.state.sync(view)
 
     @property
     def has_rules(self) -> bool:
-        return self.has_plan or super().has_rules
+        return True
 
     def assume(
         self,
@@ -94,14 +87,12 @@ class PlanHeadroom(Headroom):
         short: bool = False,
     ) -> None:
         super().assume(pair, agent, amounts, sign, short=short)
-        if self.has_plan and (book := self.state.book_of(agent.agent_id)) is not None:
+        if (book := self.state.book_of(agent.agent_id)) is not None:
             book.charge(agent.agent_id, pair, amounts, sign)
             self.state.touched.setdefault(agent.agent_id, False)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         super().charge(contender, agent, part, left)
-        if not self.has_plan:
-            return
         book, resources = self.state.placed[agent.agent_id], part.resources
         if resources.has_reserved:
             # Reservations are already charged to their role.
@@ -121,7 +112,7 @@ class PlanHeadroom(Headroom):
 
     def stages(self, agent: AgentRow, free: Resources, enough: bool) -> tuple[Stage, ...]:
         stages = super().stages(agent, free, enough)
-        if not (self.has_plan and enough):
+        if not enough:
             return stages
         at = stages.index("long")
         own: tuple[Stage, ...] = _PLAN_STAGES if any(self.polled.values()) else ("target",)
@@ -134,8 +125,6 @@ class PlanHeadroom(Headroom):
         agent: AgentRow,
         contenders: Collection[Contender] | None,
     ) -> Iterable[Contender]:
-        if not self.has_plan:
-            return super().order(sorter, stage, agent, contenders)
         book = self.state.placed[agent.agent_id]
         if book.in_slots and not agent.total.has_reserved:
             free = self._view.free(agent.agent_id).scalars
@@ -181,13 +170,8 @@ class PlanHeadroom(Headroom):
                     yield contender
 
     def follows_only_targets(self) -> bool:
-        """Return whether the resource plan is the only restriction on this allocation cycle."""
-        if not self.has_plan or self.state.has_preferences or any(self.polled.values()):
-            return False
-        limits_offers = self.options.max_offer or self.options.min_offer_share
-        return not (
-            super().has_rules or self.reservations or self.admission.waiting or limits_offers
-        )
+        has_exceptions = self.state.has_preferences or any(self.polled.values())
+        return not (has_exceptions or super().has_rules or self._restricts_offers())
 
     def whole_taker(
         self, sorter: Sorter, agent: AgentRow, free: Resources, only: Collection[Contender] | None
@@ -213,17 +197,12 @@ class PlanHeadroom(Headroom):
     # --- Sizes -----------------------------------------------------------------------------------
 
     def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
-        code = super().refusal(contender, agent, amounts)
-        if code or not self.has_plan:
+        if code := super().refusal(contender, agent, amounts):
             return code
         return "plan" if _exceeds(amounts, self._allowance(contender, agent)) else ""
 
     def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        found = super().maxima(contender, agent)
-        if self.has_plan:
-            for name, milli in self._allowance(contender, agent).items():
-                found[name] = min(milli, found.get(name, milli))
-        return found
+        return tighter(super().maxima(contender, agent), self._allowance(contender, agent))
 
     def _allowance(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
         """Return the most that the plan's limits and ownership let a framework take on an agent."""
@@ -244,7 +223,7 @@ class PlanHeadroom(Headroom):
     ) -> Part:
         part = super()._part(contender, agent, free, stage, taken)
         offered = part.resources
-        if not (self.has_plan and offered):
+        if not offered:
             return part
         book = self.state.placed[agent.agent_id]
         most = self._allowance(contender, agent)
