@@ -25,7 +25,7 @@ from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.past_usage import Past
-from master.allocator.quantities import add, subtract, whole
+from master.allocator.quantities import whole
 from master.allocator.roles import Contender, Roster, RosterChange
 from master.allocator.scheduler import reasons
 from master.allocator.scheduler.passes import Pass
@@ -37,9 +37,9 @@ from master.allocator.scheduler.policy import (
     least_shares,
 )
 from master.allocator.scheduler.scheduler import Scheduler
-from master.allocator.scheduler.shares import Key, ShareTree
+from master.allocator.scheduler.shares import Key
 from master.allocator.scheduler.waits import Wait
-from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
+from master.allocator.share_report import Entitlement, EntitlementLookup, standings
 from master.allocator.sorter import DrfSorter, OnFailure, Shares, Sorter
 from mesos_py.allocation import (
     AgentChanged,
@@ -156,30 +156,18 @@ class Engine(Allocator):
         reach = self.scheduler.reach_index.at(now_s)
         return Policy(self.options, self.roster, view, reach, self._ranking, waits, now_s)
 
-    def _least_shares(self, view: ClusterView) -> ShareTree:
-        return least_shares(
-            self.options, self.roster, view, self.scheduler.reach_index.at(self._now_s)
-        )
-
     def entitled(self, view: ClusterView) -> EntitlementLookup:
-        """Return a lookup for the guarantee, limit and unmet needs of a role or framework."""
-        configured, nodes = from_policies(self.roster), self._least_shares(view).nodes
+        """Return a lookup for the guarantee and limit of a role or framework."""
+        reach = self.scheduler.reach_index.at(self._now_s)
+        nodes = least_shares(self.options, self.roster, view, reach).nodes
 
         def entitled(role: str, framework_id: str) -> Entitlement:
             node = nodes.get(Key("framework" if framework_id else "role", "", role, framework_id))
             share = whole(node.share) if node is not None else {}
-            if framework_id:
-                return Entitlement(share, lacking=self._lacking(view, framework_id, role))
-            return configured(role, "")._replace(guarantee=share)
+            known = None if framework_id else self.roster.roles.get(role)
+            return Entitlement(share, known.policy.limit if known else {})
 
         return entitled
-
-    def _lacking(self, view: ClusterView, framework_id: str, role: str) -> dict[str, int]:
-        """Return the resources that a framework has requested in a role but does not hold."""
-        total: dict[str, int] = {}
-        for need in self.roster.roles[role].members[framework_id].needs:
-            add(total, need.resources.scalars, need.count)
-        return subtract(total, view.held(framework_id, role))
 
     # --- Events ----------------------------------------------------------------------------------
 

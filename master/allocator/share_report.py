@@ -6,31 +6,21 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from typing import NamedTuple, TypeAlias
 
+from master.allocator.quantities import add, subtract
 from master.allocator.roles import Role, Roster
 from master.allocator.sorter import Positions, Shares
 from mesos_py.allocation import ClusterView, Standing
 
 
 class Entitlement(NamedTuple):
-    """The guarantee, limit and unmet needs of a role or framework, in thousandths."""
+    """The guarantee and limit of a role or framework, in thousandths."""
 
     guarantee: Mapping[str, int] = {}
     limit: Mapping[str, int] = {}
-    lacking: Mapping[str, int] = {}
 
 
 # Lookup by (role, framework ID); an empty ID selects the role itself.
 EntitlementLookup: TypeAlias = Callable[[str, str], Entitlement]
-
-
-def from_policies(roster: Roster) -> EntitlementLookup:
-    """Return a lookup of the configured guarantees and limits; frameworks have none."""
-
-    def entitled(role: str, framework_id: str) -> Entitlement:
-        known = roster.roles.get(role) if not framework_id else None
-        return Entitlement(known.policy.guarantee, known.policy.limit) if known else Entitlement()
-
-    return entitled
 
 
 def standings(
@@ -66,7 +56,10 @@ def _standing(
     view: ClusterView,
     entitled: EntitlementLookup,
 ) -> Standing:
+    needed: dict[str, int] = {}
     if framework_id:
+        for need in role.members[framework_id].needs:
+            add(needed, need.resources.scalars, need.count)
         held, weight = view.held(framework_id, role.name), 1.0
         priority = role.members[framework_id].priority
     else:
@@ -86,7 +79,7 @@ def _standing(
         held={name: milli for name, milli in held.items() if milli},
         guarantee=amounts.guarantee,
         limit=amounts.limit,
-        lacking=amounts.lacking,
+        lacking=subtract(needed, held),
     )
 
 

@@ -344,8 +344,7 @@ class PlanAllocator(Engine):
         def entitled(role: str, framework_id: str) -> Entitlement:
             if not framework_id:
                 return entitlements.of_role(state, self.roster, role)
-            lacking = self._lacking(view, framework_id, role)
-            return Entitlement(owned.get((framework_id, role), {}), lacking=lacking)
+            return Entitlement(owned.get((framework_id, role), {}))
 
         return entitled
 
