@@ -42,7 +42,8 @@ class FreeTotals:
         """Replace the agent's contribution with its current free resources."""
         known = self._agents.get(agent_id)
         if known is None or known[0] != pool or known[1] is not free:
-            self.drop(agent_id)
+            if known is not None:
+                self._count(known[0], known[1], -1)
             self._agents[agent_id] = pool, free
             self._count(pool, free, 1)
 

@@ -188,9 +188,22 @@ class DrfSorter:
         self, only: Collection[Contender] | None = None, agent_id: str = ""
     ) -> Iterator[Contender]:
         if only is not None and len(only) * _SPARSE < self._size:
-            paths = [([node.key for node in self._path(each)], each) for each in only]
-            return iter([each for keys, each in sorted(paths, key=itemgetter(0)) if keys])
+            return iter(self._sorted(only))
         return self._walk(self._top, only)
+
+    def _sorted(self, only: Collection[Contender]) -> list[Contender]:
+        found: list[tuple[list[Key], Contender]] = []
+        for contender in only:
+            # This is `_path` inlined, because a plan sorts a consumer's frameworks for each grant.
+            keys: list[Key] = []
+            node = self._leaves.get(contender) or self._leaf(contender)
+            while node is not None and node.parent is not None:
+                keys.insert(0, node.key)
+                node = node.parent
+            if keys:
+                found.append((keys, contender))
+        found.sort(key=itemgetter(0))
+        return [contender for _, contender in found]
 
     def _walk(self, nodes: list[Node], only: Collection[Contender] | None) -> Iterator[Contender]:
         waiting = [iter(nodes)]
