@@ -7,6 +7,7 @@ applies in `lab/b` instead, and counts only the jobs under `lab/b`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -45,11 +46,11 @@ def jobs_in(tasks: Iterable[Tenant], role: str) -> set[Hashable]:
 
 @dataclass(slots=True)
 class _Usage:
-    """One user's usage under one role. `gangs` has each gang's framework ID and `Need` name."""
+    """One user's usage under one role. `gangs` counts members by framework ID and `Need` name."""
 
     held: dict[str, int] = field(default_factory=dict)
     jobs: int = 0
-    gangs: set[tuple[str, str]] = field(default_factory=set)
+    gangs: Counter[tuple[str, str]] = field(default_factory=Counter)
 
 
 class UserCaps:
@@ -98,7 +99,7 @@ class UserCaps:
             add(usage.held, need.resources.scalars, count)
             usage.jobs += _new_jobs(usage, contender, need, count)
             if need.gang:
-                usage.gangs.add((contender.framework_id, need.name))
+                usage.gangs[contender.framework_id, need.name] += count
 
     def charge(self, pair: tuple[str, str], amounts: Quantities, sign: int = 1) -> None:
         """Count resources as held without counting a job, or release them if `sign` is -1."""
@@ -155,7 +156,7 @@ class UserCaps:
         view = self._view
         tasks = view.tenants_of(framework_id)
         usage.jobs += len(jobs_in(tasks, top))
-        usage.gangs |= {(framework_id, task.unit.need) for task in tasks if task.unit.gang}
+        usage.gangs.update((framework_id, task.unit.need) for task in tasks if task.unit.gang)
         # Include the roles of the tasks, or a framework could evade the cap by changing its role.
         for role in {*roles, *(task.role for task in tasks)}:
             if is_under(role, top):
@@ -167,4 +168,6 @@ def _new_jobs(usage: _Usage, contender: Contender, need: Need, count: int) -> in
     """Return how many jobs `count` more tasks add. Completing a running gang adds none."""
     if need.service:
         return 0
-    return int((contender.framework_id, need.name) not in usage.gangs) if need.gang else count
+    if need.gang:
+        return 0 if usage.gangs[contender.framework_id, need.name] % need.count else 1
+    return count

@@ -165,6 +165,15 @@ def test_gang_needs_one_job_and_a_service_needs_none(make, running, kind):
     assert cpus_of(h.held) == {"f": 3}
 
 
+@pytest.mark.parametrize(("members", "is_offered"), [(2, True), (3, False)])
+def test_user_at_the_job_cap_may_complete_a_gang_but_not_start_another(members, is_offered):
+    h, _ = lab(DrfAllocator, TWO_JOBS, "cpus:16", running=1)
+    gangs = (need("cpus:1", 3, "lab", name="n", gang=True),) * 2
+    h.framework("f", "lab", user="ann", needs=gangs)
+    h.fill("f", "a0", "cpus:1", members, role="lab", need="n", gang="first")
+    assert bool(h.cycle()) == is_offered
+
+
 def test_lowering_a_cap_kills_nothing_and_removing_it_starts_the_waiting_work(make):
     h, _ = lab(make, TWO_CPUS, "cpus:4")
     submit(h, priority=5)
