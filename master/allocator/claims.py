@@ -146,10 +146,7 @@ class Gate:
             self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts)
 
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
-        pair, amounts = (tenant.framework_id, tenant.role), tenant.resources.scalars
-        self._headroom.assume(pair, self._agents[agent_id], amounts, -sign, short=tenant.short)
-        if self._headroom.users:
-            self._headroom.users.charge(pair, amounts, -sign)
+        self._headroom.release(agent_id, tenant, sign)
 
     def protects(self, tenant: Tenant) -> bool:
         quota, agent = self._headroom.quota, self._agents.get(tenant.agent_id)

@@ -28,7 +28,7 @@ from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, Calendar, IsOpen, State
 from master.allocator.sorter import Sorter
 from master.allocator.user_caps import UserCaps
-from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Window
+from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Tenant, Window
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
@@ -178,6 +178,16 @@ class Headroom:
             self.calendar = calendar.copy()
             self.unready = [each for each in self.calendar if each.state is not State.READY]
             self._charge_bookings(self.calendar, 1)
+            for task in (task for booking in self.calendar for task in booking.replaces):
+                self.release(task.agent_id, task)
+
+    def release(self, agent_id: str, task: Tenant, sign: int = 1) -> None:
+        """Stop counting a task or offer as usage, or count it again if `sign` is -1."""
+        pair, amounts = (task.framework_id, task.role), task.resources.scalars
+        if (agent := self._agents.get(agent_id)) is not None:
+            self.assume(pair, agent, amounts, -sign, short=task.short)
+        if self.users:
+            self.users.charge(pair, amounts, -sign)
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
         """Return an independent copy for a dry run. The caller does not have to call `begin`."""
@@ -223,9 +233,7 @@ class Headroom:
             return
         for row in self._roster.rows():
             for offer in self._view.offers_to(row.framework_id):
-                if (agent := self._agents.get(offer.agent_id)) is not None:
-                    pair, amounts = (offer.framework_id, offer.role), offer.resources.scalars
-                    self.assume(pair, agent, amounts, -1, short=offer.short)
+                self.release(offer.agent_id, offer)
 
     def discharge(self, bookings: Iterable[Booking]) -> None:
         """Stop counting `bookings` as usage, so that their resources can be taken."""
@@ -310,6 +318,8 @@ class Headroom:
 
     def _pool(self, agent: AgentRow) -> str | None:
         owners = self.reservations.owners(agent)
+        if not agent.active:
+            return UNCOUNTED
         if not owners:
             return SHARED
         return next(iter(owners)) if len(owners) == 1 else UNCOUNTED

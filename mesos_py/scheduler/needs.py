@@ -132,7 +132,7 @@ def _add_class(request: Request, need: Need) -> None:
     if need.interactive:
         request.interactive = True
     if need.queued_s is not None:
-        if not isinstance(need.queued_s, int | float) or not math.isfinite(need.queued_s):
+        if type(need.queued_s) not in (int, float) or not math.isfinite(need.queued_s):
             raise InvalidValue("queued_s", need.queued_s, "must be a finite number")
         request.queued_at = need.queued_s
     if need.surge:

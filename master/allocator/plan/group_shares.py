@@ -5,23 +5,21 @@ run, and waiting tasks count as demand in every book.
 
 Suppose that consumer `a` fills a borrowed host, consumer `b` fills an unowned agent of the same
 size, and both want more. Each consumer is below its target in the other's book, but preempting
-would only swap their places. To prevent such swaps, fair-share preemption must also be justified by
-the shares of the whole group.
+would only swap their places. To prevent such swaps, fair-share preemption follows only the
+shares of the whole group.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 
 from master.allocator.plan.book import Book
 from master.allocator.plan.survey import Retargeting, Survey
 from master.allocator.quantities import Quantities, add, least, subtract
 from master.allocator.roles import Contender
 from master.allocator.scheduler.demand import Want, fill
-from master.allocator.scheduler.entitlement import has_room
 from master.allocator.scheduler.shares import Key, Node, ShareTree
-from master.allocator.scheduler.waits import Wait
 
 # The relative tolerance for rounding a sum of targets to a whole number of tasks.
 _ROUNDING_ERROR = 0.002
@@ -34,44 +32,25 @@ class GroupShares:
         self._policy = policy
         self._surveys = surveys
 
-    def protect(self, survey: Survey) -> None:
-        """Protect the tasks in one `Book` from preemption, up to their group-wide fair share."""
+    def apply(self, survey: Survey) -> None:
+        """Replace the shares in one `Book` with what the group-wide shares leave for the book."""
         others = [each.shares.nodes for each in self._surveys if each is not survey]
         for key, node in survey.shares.nodes.items():
-            if any(node.held.values()):
-                elsewhere = [nodes[key] for nodes in others if key in nodes]
-                node.protected = _Protected(self, node, elsewhere)
+            elsewhere = [nodes[key] for nodes in others if key in nodes]
+            node.protected = _Rest(node.share, partial(self._protected, key, elsewhere))
+            node.share = _Rest(node.share, partial(self._claimable, key, elsewhere))
 
-    def covers(self, wait: Wait, level: int, *, rounds_up: bool) -> bool:
-        """Return whether one more task of `wait` is within the group-wide fair shares.
+    def _claimable(self, key: Key, elsewhere: Sequence[Node], name: str) -> int:
+        share = self._tree.nodes[key].share.get(name, 0) if key in self._tree.nodes else 0
+        return share - sum(node.held.get(name, 0) for node in elsewhere)
 
-        The framework's path in the share tree is checked from depth `level` downwards. With
-        `rounds_up`, the shares only have to cover a part of the task.
-        """
-        pair = wait.contender.pair
-        path = self._tree.path(*pair)
-        # Sum the usage again, because the scheduling pass records placements and preemptions only
-        # in the share tree of each `Book`.
-        for node, *parts in zip(path, *(s.shares.path(*pair) for s in self._surveys), strict=True):
-            node.held = {}
-            for part in parts:
-                add(node.held, part.held)
-        if level == 0 and not path[0].holds_any(wait.size):
-            # Always allow a consumer's first task. Its share is not rounded, and may be smaller.
-            return True
-        nodes = path[level:-1] or path[-1:]
-        if rounds_up:
-            return all(node.is_short_of_share(wait.size) for node in nodes)
-        return has_room(nodes, wait)
-
-    def protected_share(self, key: Key, name: str) -> int:
-        """Return how much a share-tree node may hold in the group without exceeding its share."""
-        node = self._tree.nodes.get(key)
-        return 0 if node is None else node.protected_share(name)
+    def _protected(self, key: Key, elsewhere: Sequence[Node], name: str) -> int:
+        share = self._tree.nodes[key].protected_share(name) if key in self._tree.nodes else 0
+        return share - sum(node.running(name) for node in elsewhere)
 
     @cached_property
     def _tree(self) -> ShareTree:
-        """The group's share tree, built only when the scheduling pass considers a preemption."""
+        """The group's share tree, built on first use."""
         policy, first = self._policy, self._surveys[0]
         agents = sum(survey.agents for survey in self._surveys)
         tree = first.shares.empty_copy(policy.reach.capacity(agents))
@@ -164,27 +143,21 @@ class GroupShares:
         return found
 
 
-class _Protected(Mapping[str, int]):
-    """The resources of a share-tree node that are protected from preemption in one `Book`.
+class _Rest(Mapping[str, int]):
+    """A share that is computed on each use, because a pass changes the usage in other books."""
 
-    The amount grows as the scheduling pass preempts the node's tasks elsewhere in the group.
-    """
-
-    def __init__(self, group: GroupShares, node: Node, elsewhere: Sequence[Node]) -> None:
-        self._group = group
-        self._key = node.key
-        self._in_book = node.share if node.protected is None else node.protected
-        self._elsewhere = elsewhere
+    def __init__(self, names: Collection[str], amount_of: Callable[[str], int]) -> None:
+        self._names = names
+        self._amount_of = amount_of
 
     def __getitem__(self, name: str) -> int:
-        running = sum(node.running(name) for node in self._elsewhere)
-        return max(self._in_book[name], self._group.protected_share(self._key, name) - running)
+        return self._amount_of(name)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._in_book)
+        return iter(self._names)
 
     def __len__(self) -> int:
-        return len(self._in_book)
+        return len(self._names)
 
 
 def _position(book: Book) -> int:

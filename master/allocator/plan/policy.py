@@ -15,7 +15,6 @@ from master.allocator.plan.group_shares import GroupShares
 from master.allocator.plan.survey import Retargeting, Survey, agents_of
 from master.allocator.quantities import Quantities, add, covers, dominant, scaled
 from master.allocator.roles import Contender
-from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.policy import Cause, Policy, Pool, Spent, Terms
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
@@ -40,25 +39,13 @@ class PlanPolicy(Retargeting):
         self.reclaims_first = rules.order == "reclaim-first"
         self._beyond_deadband: dict[tuple[str, Wait], bool] = {}
         self._pools = {each.book.name: self._divide(each) for each in self.surveys}
-        # The group-wide fair shares by `Book` name, only for groups that have several books.
-        self._groups: dict[str, GroupShares] = {}
         for group in self.state.plan.groups:
             surveys = [each for each in self.surveys if each.book.group is group]
             if len(surveys) > 1:
-                self._join(surveys)
+                shares = GroupShares(self, surveys)
+                for survey in surveys:
+                    shares.apply(survey)
         return list(self._pools.values())
-
-    def _join(self, surveys: Sequence[Survey]) -> None:
-        """Apply group-wide fair shares to a group that is split into several `Book` objects."""
-        group = GroupShares(self, surveys)
-        for survey in surveys:
-            pool, self._groups[survey.book.name] = self._pools[survey.book.name], group
-            usable = (wait for wait in self.waits if self.agents_for(wait) & pool.agents)
-            # Ownership overrides fair shares, so do not protect the running tasks while a consumer
-            # waits for resources that it owns here. Otherwise that consumer could not reclaim
-            # its hosts for a gang that also needs other agents.
-            if not any(units_within_guarantee(self, wait, [pool]) for wait in usable):
-                group.protect(survey)
 
     def _divide(self, survey: Survey) -> Pool:
         """Build a `Pool` that divides each consumer's target among its users and frameworks."""
@@ -76,7 +63,7 @@ class PlanPolicy(Retargeting):
                 node.guarantee = {n: min(m, node.want.get(n, 0)) for n, m in node.guarantee.items()}
             # For resources that the plan does not count, a consumer's share is its whole demand.
             shares.divide(node, node.want | book.target(leaf))
-        return Pool(book.name, survey.agents, shares)
+        return Pool(book.name, survey.agents, shares, book.group.name)
 
     def _book(self, pool: Pool) -> Book:
         return self.state.books[pool.name]
@@ -139,9 +126,6 @@ class PlanPolicy(Retargeting):
             return True
         if self._rules.order == "no-share-reclaim":
             return False
-        group = self._groups.get(pool.name)
-        if group and not group.covers(wait, _level(pool, wait, victim), rounds_up=rounds_up):
-            return False
         if victim.key.kind != "consumer":
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):
@@ -157,10 +141,11 @@ class PlanPolicy(Retargeting):
     def _is_only_rounded_up(self, pool: Pool, wait: Wait) -> bool:
         """Return whether a task fits its consumer's target only because of rounding.
 
-        The result is always false for the consumer's first task.
+        The result is always false for the consumer's first task, and for `GroupShares`, which are
+        not rounded.
         """
         book, held = self._book(pool), pool.shares.path(*wait.contender.pair)[0].held
-        if not any(held.values()):
+        if book.siblings or not any(held.values()):
             return False
         exact = book.exact_target(book.leaf(wait.contender.role))
         return any(held.get(n, 0) + m > exact.get(n, math.inf) for n, m in wait.size.items())
@@ -217,22 +202,4 @@ class PlanPolicy(Retargeting):
             return "shares are not reclaimed (order), so it waits for tasks to end"
         if any(self._beyond_deadband.get((pool.name, wait)) is False for pool in self.pools):
             return "what it lacks is within the deadband, so it waits for tasks to end"
-        if not is_owner and self._is_beyond_group_shares(wait):
-            return "it would exceed its share of the whole group, so it waits for tasks to end"
         return ""
-
-    def _is_beyond_group_shares(self, wait: Wait) -> bool:
-        """Return whether a task exceeds its user's fair share in every group where it can run."""
-        user_level = len(self.pools[0].shares.path(*wait.contender.pair)) - 2
-        groups = {self._groups.get(p.name) for p in self.pools if p.agents & self.agents_for(wait)}
-        return bool(groups) and all(
-            group and not group.covers(wait, user_level, rounds_up=False) for group in groups
-        )
-
-
-def _level(pool: Pool, wait: Wait, rival: Node) -> int:
-    """Return the level of the share tree at which `wait` competes with the node `rival`."""
-    if rival.key.kind == "consumer":
-        return 0
-    path = pool.shares.path(*wait.contender.pair)
-    return next(level for level, node in enumerate(path, 1) if rival in node.children)

@@ -135,7 +135,8 @@ class Calendar:
 
     def use(self, agent_id: str, taken: Quantities, is_open: IsOpen) -> None:
         """Deduct `taken` from those bookings on an agent for which `is_open` is true."""
-        for booking in filter(is_open, self.on(agent_id)):
+        usable = filter(is_open, self.on(agent_id))
+        for booking in sorted(usable, key=lambda each: each.state is not State.READY):
             booking.kept, taken = subtract(booking.kept, taken), subtract(taken, booking.kept)
 
     def differences(self, other: Calendar) -> list[str]:

@@ -12,7 +12,7 @@ from master.allocator.scheduler.waits import Wait
 def units_within_share(policy: Policy, wait: Wait) -> int:
     """Return how many more tasks of `wait` fit in the user's fair share, over all agent pools."""
     count = 0
-    for pool in _pools(policy, wait):
+    for pool in {each.group: each for each in _pools(policy, wait)}.values():
         path = pool.shares.path(*wait.contender.pair)[:-1]
         # Skip the top levels of the share tree that have only one node, because nothing competes
         # there.

@@ -49,7 +49,8 @@ _MAX_SEARCHES: Final = 8
 # How often to recompute an estimated start time. The interval is the time waited so far, divided by
 # this number.
 _REVIEWS: Final = 8
-# A booking of several agents lapses after this time, unless time limits guarantee its start.
+# A booking of several agents or of quota lapses after this time, unless time limits guarantee its
+# start.
 _LAPSE_S: Final = 36 * 3600.0
 
 
@@ -104,7 +105,8 @@ class Booker:
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model = self._model
         search = self._soonest(mask, wait, wait.gave_up_s)
-        if len(search.bookings) > 1 and search.is_guess:
+        is_wide = len(search.bookings) > 1 or (search.bookings and search.is_for_rule)
+        if is_wide and search.is_guess:
             lapses_s = min(wait.booked_s, model.now_s) + _LAPSE_S
             if lapses_s <= model.now_s:
                 search, verdict.gives_up = self._soonest(mask, wait, model.now_s), True
@@ -136,7 +138,7 @@ class Booker:
 
     def _soonest(self, mask: Mask, wait: Wait, gave_up_s: float) -> _Search:
         """Search for the earliest start. A certain start beats an estimate of the same time."""
-        model, areas, searches = self._model, [mask], []
+        model, areas, searches = self._model, [mask], list[_Search]()
         if wait.need.same and not wait.need.same_is_preferred:
             areas = topology.areas_to_free(model, wait, Counter(), mask)
         size = max(_SAMPLE_SIZE, 2 * wait.together)

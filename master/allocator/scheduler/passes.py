@@ -32,7 +32,6 @@ from master.allocator.scheduler.room import Request, RoomMaker
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
-from master.allocator.user_caps import UserCaps
 
 # The maximum number of tasks that one scheduling pass places, apart from gangs. Further tasks get
 # their resources through ordinary offers.
@@ -55,7 +54,7 @@ class Pass:
         self.verdicts = {wait: Verdict(wait.count) for wait in model.policy.waits}
         self.verdicts |= {wait: Verdict(wait.count, "limit") for wait in model.policy.capped}
         # Unlike `Policy.caps`, this also counts future starts, so nobody books beyond a cap.
-        self._bookable = UserCaps(model.policy.roster, model.policy.view)
+        self._bookable = model.policy.new_caps()
         self.unbound: set[Booking] = set()
         self._policy = model.policy
         self._review_s = math.inf
@@ -178,11 +177,17 @@ class Pass:
             if self._placer.fits(holders[-1]):
                 break
             holders.pop()
-        for holder in holders:
-            verdict = self.verdicts[holder]
-            is_unserved = verdict.left == holder.count and not verdict.obstacle
-            if is_unserved and not self._hand_over(holder):
-                self._serve(holder, 1, verdict.left, is_firm=True)
+        # Work that is about to launch on a ready booking stays ahead of newer bookings too.
+        ready = [w for w in self._policy.waits if w.ready_s < math.inf and not w.keeps_booking]
+        for wait in sorted([*ready, *holders], key=lambda each: min(each.ready_s, each.booked_s)):
+            verdict = self.verdicts[wait]
+            if verdict.left < wait.count or verdict.obstacle:
+                continue
+            if not wait.keeps_booking:
+                if self._placer.fits(wait):
+                    self._serve(wait, 1, 0)
+            elif not self._hand_over(wait):
+                self._serve(wait, 1, verdict.left, is_firm=True)
 
     def _hand_over(self, holder: Wait) -> bool:
         """Serve the work that precedes a booking. Return whether that work has taken its place.
@@ -205,13 +210,19 @@ class Pass:
             verdict = self.verdicts[wait]
             if wait.kind in self._blocked:
                 verdict.block_like(self._blocked[wait.kind])
-            elif self._placer.fits(holder) or not self._has_room_elsewhere(wait):
+            elif self._competes(wait, holder):
                 served = self._serve(wait, 1, verdict.left, is_firm=True)
                 is_extra = (wait.need.service or wait.need.interactive) and not verdict.left
                 if (served and not is_extra) or (verdict.keeps_booking and not verdict.is_small):
                     return True
             order.advance(is_done=True)
         return False
+
+    def _competes(self, wait: Wait, holder: Wait) -> bool:
+        """Return whether serving `holder` first could keep the next task of `wait` waiting."""
+        if self.model.rules.has_rules or self._placer.fits(holder):
+            return True
+        return not self._placer.fits(wait, 1, holder.agents)
 
     def _owned_pools(self, wait: Wait) -> list[Pool]:
         """Return the agent pools where `wait` has unused ownership, under a reclaim-first plan.

@@ -64,11 +64,15 @@ _WHY = {
 
 
 class Pool(NamedTuple):
-    """A set of agents with its own fair shares: the cluster, or one group of a resource plan."""
+    """A set of agents with its own fair shares: the cluster, or a part of a resource plan.
+
+    The pools of one `group` have separate ownership, but draw on the same fair shares.
+    """
 
     name: str
     agents: Mask
     shares: ShareTree
+    group: str = ""
 
 
 class Terms(NamedTuple):
@@ -154,10 +158,17 @@ class Policy:
         for wait in waits:
             (self.waits if self.could_start(wait) else self.impossible).append(wait)
         self.displaced = self._find_displaced()
-        self.caps, self.capped = UserCaps(roster, view), dict[Wait, str]()
+        self.caps, self.capped = self.new_caps(), dict[Wait, str]()
         if roster.user_caps:
             self.waits = [wait for wait in self.waits if self.within_caps(wait, wait.count)]
         self.pools = self._make_pools()
+
+    def new_caps(self) -> UserCaps:
+        """Return the usage of capped users, without the instances that a drain displaces."""
+        caps = UserCaps(self.roster, self.view)
+        for task in (task for tasks in self.displaced.values() for task in tasks):
+            caps.charge((task.framework_id, task.role), task.resources.scalars, -1)
+        return caps
 
     def _find_displaced(self) -> dict[Wait, list[Tenant]]:
         found: dict[Wait, list[Tenant]] = {}
@@ -192,7 +203,7 @@ class Policy:
 
         waits = self.waits
         if self.roster.user_caps:
-            caps = UserCaps(self.roster, self.view)
+            caps = self.new_caps()
             waits = [w for w in waits if not w.is_guess and self.agents_for(w) & agents]
             waits.sort(key=lambda wait: wait.rank, reverse=True)
             waits = [replace(w, count=caps.take(w.contender, w.need, w.count)) for w in waits]

@@ -99,6 +99,10 @@ class Preemptor:
         agent_ids = self._vacancies.sample(
             policy.reach, mask, (), max(_SAMPLE_SIZE, 2 * wait.together)
         )
+        if not wait.need.same:
+            # An evicted gang also frees other agents, which can spare further victims.
+            units = [unit for each in agent_ids for unit in self._model.units.on(each)]
+            agent_ids += (task.agent_id for unit in dict.fromkeys(units) for task in unit.tasks)
         claim = Claim(self._model, wait, verdict, is_round=self.is_round)
         placed = self._search(wait, verdict, claim, agent_ids, count)
         self.wake_s = min(self.wake_s, claim.wake_s)

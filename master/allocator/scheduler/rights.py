@@ -288,7 +288,7 @@ class Claim:
         task, by_pool = unit.first, dict[str, tuple[Pool, dict[str, int]]]()
         for each in unit.tasks:
             pool = self._policy.pool_of(each.agent_id)
-            add(by_pool.setdefault(pool.name, (pool, {}))[1], each.resources.scalars)
+            add(by_pool.setdefault(pool.group, (pool, {}))[1], each.resources.scalars)
         sizes, may_round = task.resources.scalars, not self._has_had_turn(unit)
 
         def keeps_share(node: Node, name: str, lost: int) -> bool:
@@ -308,8 +308,11 @@ class Claim:
 
     def _has_had_turn(self, unit: Unit) -> bool:
         """Return whether `unit` started from the queue while the claimant was already waiting."""
-        other = self._policy.roster.contender(unit.first.framework_id, unit.first.role)
-        return unit.since_s > self._wait.since_s and other is not None and bool(other.needs)
+        options, task = self._policy.options, unit.first
+        # Allow for offers that were made before the claimant came, and are not rescinded at once.
+        since_s = self._wait.since_s + options.revocation_patience_s + options.revocation_interval_s
+        other = self._policy.roster.contender(task.framework_id, task.role)
+        return unit.since_s > since_s and other is not None and bool(other.needs)
 
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
         """Return whether `unit` is cheap to preempt, or `--fair-share-wait` has elapsed."""

@@ -66,7 +66,7 @@ class Node:
     held: dict[str, int] = field(default_factory=dict)
     placed: dict[str, int] = field(default_factory=dict)
     want: dict[str, int] = field(default_factory=dict)
-    share: dict[str, int] = field(default_factory=dict)
+    share: Quantities = field(default_factory=dict)
     lent: dict[str, int] = field(default_factory=dict)
     reserved: Quantities = field(default_factory=dict)
     past: Quantities | None = None
@@ -263,7 +263,7 @@ class ShareTree:
             each.share = share
         if with_past and self._roster.past:
             for each, share in _shares(node, amounts, keep_idle=keep_idle, with_past=True):
-                plain = each.share
+                plain = dict(each.share)
                 each.protected = plain | {n: max(m, plain.get(n, 0)) for n, m in share.items()}
                 each.share = dict.fromkeys(plain, 0) | least(plain, share)
             for user in (each for each in _below(node) if each.key.kind == "user"):
