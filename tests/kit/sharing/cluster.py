@@ -131,7 +131,9 @@ class Cluster(VirtualMaster):
         samples = (state.now_s - since_s) / _USAGE_SAMPLE_S if state.scenario.half_life_s else 0
         # The master repeats the inverse offers for maintenance, as Mesos does.
         is_repeating = any(not each.role for each in state.windows())
-        if count > _MAX_IDLE_INPUTS + samples and not is_repeating:
+        # In a large cluster, a scheduler declines an offer or two for each agent.
+        declines = 2 * len(state.agents) * len(state.works) if len(state.agents) >= 100 else 0
+        if count > _MAX_IDLE_INPUTS + samples + declines and not is_repeating:
             raise Violation("polling", f"{count} timers and calls, although nothing has changed")
 
     def _tick(self, argument):

@@ -97,7 +97,10 @@ class Shares:
 
     def _refresh(self):
         state = self._state
-        tasks = [(x.wanted, self._certain_tasks(x), self._certain_hosts(x)) for x in state.works]
+        tasks = [
+            (self._most_tasks(x), self._certain_tasks(x), self._certain_hosts(x))
+            for x in state.works
+        ]
         key = len(state.agents), tasks, state.reservations()
         if key != self._key:
             self._key, self._cache = key, {}
@@ -147,8 +150,14 @@ class Shares:
         if not all(work.declares_needs for work in works):
             return _ENDLESS, _ENDLESS, _ENDLESS
         return sizes.total(
-            sizes.times(work.size, work.wanted) for work in works if self._state.hosts(work)
+            sizes.times(work.size, self._most_tasks(work))
+            for work in works
+            if self._state.hosts(work)
         )
+
+    def _most_tasks(self, work):
+        """Count a job's tasks, including the successors of the instances that must move."""
+        return work.wanted + sum(bool(self._state.must_move(task)) for task in work.tasks)
 
     def _least_demand(self, owner):
         """Return an owner's demand if work that is confined to some agents first shares those."""

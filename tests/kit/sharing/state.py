@@ -155,7 +155,9 @@ class State:
         if lost_host is None:
             self._changed("the master fails over")
         else:
-            del self.agents[lost_host]
+            size = self.agents.pop(lost_host)
+            if owner := self.owners.get(lost_host):
+                self.guarantees[owner] = sizes.minus(self.guarantees[owner], size)
             self._hosts.clear()
             self._changed(f"h{lost_host} is lost")
         self.notify("on_fault")
@@ -234,6 +236,12 @@ class State:
     def windows(self):
         """Return the windows that are booked and have not ended."""
         return [each for each in self._windows if self.now_s < each.end_s]
+
+    def must_move(self, task):
+        """Return whether the job scheduler moves a task away from scheduled maintenance."""
+        job = task.work.job
+        is_scheduled = any(not x.role and task.host in x.hosts for x in self.windows())
+        return is_scheduled and job.min_ready and job.scheduler == "jobs"
 
     def booked(self, window, host):
         return window.size or self.agents[host]

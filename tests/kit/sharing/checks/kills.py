@@ -59,6 +59,9 @@ class KillsAreJustified(Check):
                 round_ = self._last_round.get(task)
                 if not task.dying and not (round_ and round_.deadline_s == deadline_s):
                     state.log(f"{task} gets notice: {plan.reason}")
+                    if task.work.job.min_ready and task.work.job.scheduler == "jobs":
+                        # The job scheduler asks for a successor as soon as it has the notice.
+                        task.work.waiting_since_s = min(task.work.waiting_since_s, state.now_s)
                     round_ = Round(plan.beneficiary, state.now_s, deadline_s)
                     round_ = self._last_round[task] = new.setdefault(plan.beneficiary, round_)
                 self._noticed[task] = round_
@@ -82,29 +85,13 @@ class KillsAreJustified(Check):
         if work in self._broken_gangs or (work.job.gang and any(x.dying for x in work.tasks)):
             return
         round_ = self._last_round.get(task)
-        if self._must_move(task) and not round_:
+        if state.must_move(task) and not round_:
             return
         self.require("kill-has-notice", round_ is not None, f"{task} had no notice")
         if not round_.has_killed:
             round_.has_killed = True
             # A scheduler may kill its task as soon as it has the notice.
             self.cluster.after(2 * _SETTLE_S, lambda: self._report(round_))
-
-    def _must_move(self, task):
-        """Return whether the job scheduler moves a task away from scheduled maintenance."""
-        job = task.work.job
-        is_scheduled = any(not x.role and task.host in x.hosts for x in self.state.windows())
-        return is_scheduled and job.min_ready and job.scheduler == "jobs"
-
-    def _is_for_move(self, round_, units):
-        """Return whether a moving service displaces only its owner's cheap work of a lower rank."""
-        moving = (x.work for x in self.state.tasks.values() if self._must_move(x))
-        return any(
-            self.cluster.framework_of(work).framework_id == round_.beneficiary
-            and all(x[0].work.owner == work.owner and x[0].work.rank < work.rank for x in units)
-            and all(victims.is_cheap(x, round_.began_s) for x in units)
-            for work in moving
-        )
 
     def _report(self, round_):
         if round_.violation:
@@ -130,11 +117,9 @@ class KillsAreJustified(Check):
         round_.claimants = tuple(
             work
             for work in state.works
-            if work.wanted > len(set(work.tasks) - leaving)
+            if work.wanted > sum(x not in leaving and not state.must_move(x) for x in work.tasks)
             and getattr(self.cluster.framework_of(work), "framework_id", "") == round_.beneficiary
         )
-        if not round_.claimants and self._is_for_move(round_, units):
-            return
         try:
             self.require("kill-has-claimant", round_.claimants, f"nothing waits for {units}")
             self._judge_round(round_, units, leaving)
@@ -221,7 +206,7 @@ class KillsAreJustified(Check):
             since_s = max(
                 claimant.waiting_since_s, claimant.last_launch_s, state.faulted_s + _USE_S
             )
-            if victims.is_cheap(unit, noticed_s, since_s + 1):
+            if victims.is_cheap(unit, noticed_s, since_s + 3):
                 return _CHEAP
             # An owner's wait also counts for its work of a higher rank, which has to go first.
             own = (x for x in state.works if x.owner == claimant.owner and x.rank < claimant.rank)
