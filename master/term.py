@@ -130,6 +130,7 @@ class Term:
             TermInfo(started_wall_s, now.wall_s, self.epoch),
             HistoryReader(self._recorder),
         )
+        self.operator.queue.list_jobs = self.jobs.queue
         self.position_file = PositionFile(flags.work_dir)
         self._logged_warning = ""
         self.shell.rearm()

@@ -44,6 +44,7 @@ from mesos_py.v1 import (
     jobs_pb2,
     maintenance_pb2,
     plan_pb2,
+    queue_pb2,
     security_pb2,
     types_pb2,
 )
@@ -281,6 +282,30 @@ class OperatorClient:
         call.signal_task.task_id.value = task_id
         call.signal_task.signal = signal
         self.execute(call)
+
+    def queue(self) -> queue_pb2.Queue:
+        """Return the running and waiting work, the free resources and the calendar."""
+        return self.execute(pb.Call(type=pb.Call.GET_QUEUE)).get_queue
+
+    def extend_tasks(
+        self, tasks: Iterable[types_pb2.Task], seconds: float, *, force: bool = False
+    ) -> None:
+        """Add `seconds` to the time limits of running tasks, which the method `tasks` has listed.
+
+        With `force`, an operator overrides the role's maximum, booked starts and the calendar.
+        """
+        from mesos_py.model.time_limits import limit_of
+
+        if not 0 < seconds < math.inf:
+            raise InvalidValue("seconds", seconds, "must be a finite number above zero")
+        request = queue_pb2.Extensions(force=force)
+        for task in tasks:
+            if (limit_s := round(limit_of(task) + seconds, 3)) == math.inf:
+                raise InvalidValue("task", task.task_id.value, "has no time limit")
+            request.tasks.add(
+                framework_id=task.framework_id, task_id=task.task_id, limit_seconds=limit_s
+            )
+        self.execute(pb.Call(type=pb.Call.EXTEND_TASKS, extend_tasks=request))
 
     def teardown(self, framework_id: str) -> None:
         """Remove a framework and kill all of its tasks."""

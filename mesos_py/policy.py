@@ -6,13 +6,14 @@ import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MAX_SCALAR, MILLI
 from mesos_py.v1 import types_pb2 as pb
 
+MAX_TIME_LIMIT_S: Final = 3650 * 86400
 _MAX_HOST_CHARS: Final = 255
 _ZERO: Final = re.compile(r"[+-]?(0+(\.0*)?|\.0+)(E[+-]?[0-9]+)?\s*([KMGTP]I?)?B?", re.IGNORECASE)
 
@@ -33,6 +34,8 @@ class RolePolicy:
         user_limit: Maximum resources of one user in the role and its descendants.
         user_jobs: Maximum running batch tasks of one user in the role and its descendants, or None
             for no limit. A gang counts as one task.
+        default_time_limit_s: The time limit of a batch task that has none, or None to inherit it.
+        max_time_limit_s: The longest time limit of a batch task, or None to inherit it.
     """
 
     weight: float = 1.0
@@ -43,13 +46,15 @@ class RolePolicy:
     agents: frozenset[str] = frozenset()
     user_limit: Mapping[str, int] = field(default_factory=dict)
     user_jobs: int | None = None
+    default_time_limit_s: float | None = None
+    max_time_limit_s: float | None = None
 
     def check(self, role: str) -> None:
         """Raise InvalidValue if a value is out of range or a guarantee exceeds its limit."""
         check_weight(role, self.weight)
         if not -(2**31) <= self.priority < 2**31:
             raise InvalidValue(f"roles[{role}].priority", self.priority, "must be a 32-bit integer")
-        for attribute in ("guarantee", "limit", "need_limit"):
+        for attribute in ("guarantee", "limit", "need_limit", "user_limit"):
             for name, milli in getattr(self, attribute).items():
                 if not 0 <= milli <= MAX_SCALAR * MILLI:
                     text = f"roles[{role}].{attribute}.{name}"
@@ -59,12 +64,37 @@ class RolePolicy:
             if limit is not None and limit < milli:
                 text = f"roles[{role}].guarantee.{name}"
                 raise InvalidValue(text, milli / MILLI, f"is above the limit, {limit / MILLI:g}")
+        if self.user_jobs is not None and not 0 <= self.user_jobs < 2**31:
+            reason = f"must be from 0 to {2**31 - 1}"
+            raise InvalidValue(f"roles[{role}].user_jobs", self.user_jobs, reason)
+        default_s, max_s = self.default_time_limit_s, self.max_time_limit_s
+        for name, seconds in (("default_time_limit_s", default_s), ("max_time_limit_s", max_s)):
+            if seconds is not None and not 1 <= seconds <= MAX_TIME_LIMIT_S:
+                raise InvalidValue(
+                    f"roles[{role}].{name}", seconds, "must be from 1 s to 3650 days"
+                )
+        if default_s and max_s and default_s > max_s:
+            reason = f"is above the maximum time limit, {max_s:.0f} s"
+            raise InvalidValue(f"roles[{role}].default_time_limit_s", default_s, reason)
+
+    @property
+    def limits_time(self) -> bool:
+        """Whether the policy sets a default or a maximum time limit."""
+        return bool(self.default_time_limit_s or self.max_time_limit_s)
 
     @property
     def is_default(self) -> bool:
         """Whether every field has its default value."""
         return self == DEFAULT_POLICY
 
+
+def _unpickle(policy: RolePolicy, state: list[Any]) -> None:
+    """Unpickle a `RolePolicy`, even if an earlier release pickled it with fewer fields."""
+    RolePolicy.__init__(policy, *state)
+
+
+# Assign the method here, because `dataclass` would overwrite a `__setstate__` in the class body.
+RolePolicy.__setstate__ = _unpickle  # type: ignore[attr-defined]
 
 DEFAULT_POLICY: Final = RolePolicy()
 
@@ -101,6 +131,7 @@ def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
         has_invalid_char = any(char.isspace() or not char.isprintable() for char in host)
         if not host or has_invalid_char or len(host) > _MAX_HOST_CHARS:
             raise InvalidValue(f"{field}.agents", host, "must be a host name or an agent id")
+    given = {each.name: value for each, value in message.ListFields()}
     return RolePolicy(
         weight=message.weight if message.HasField("weight") else DEFAULT_POLICY.weight,
         priority=message.priority,
@@ -113,6 +144,10 @@ def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
         limit=_amounts(f"{field}.limits", message.limits),
         need_limit=_amounts(f"{field}.need_limits", message.need_limits),
         agents=frozenset(message.agents),
+        user_limit=_amounts(f"{field}.user_limits", message.user_limits),
+        user_jobs=given.get("user_jobs"),
+        default_time_limit_s=given.get("default_time_limit"),
+        max_time_limit_s=given.get("max_time_limit"),
     )
 
 
@@ -133,12 +168,18 @@ def _amounts(field: str, scalars: Mapping[str, pb.Value.Scalar]) -> dict[str, in
 def policy_to_proto(policy: RolePolicy) -> pb.RolePolicy:
     """Convert a policy to protobuf, always setting the weight and priority."""
     message = pb.RolePolicy(
-        weight=policy.weight, priority=policy.priority, agents=sorted(policy.agents)
+        weight=policy.weight,
+        priority=policy.priority,
+        agents=sorted(policy.agents),
+        user_jobs=policy.user_jobs,
+        default_time_limit=policy.default_time_limit_s,
+        max_time_limit=policy.max_time_limit_s,
     )
     for scalars, amounts in (
         (message.guarantees, policy.guarantee),
         (message.limits, policy.limit),
         (message.need_limits, policy.need_limit),
+        (message.user_limits, policy.user_limit),
     ):
         for name, milli in amounts.items():
             scalars[name].value = milli / MILLI

@@ -35,6 +35,7 @@ from agent.core.tasks import (
     launch_waits,
     loans,
     returns,
+    time_limits,
 )
 from mesos_py.base.clock import Now
 from mesos_py.model.stopping import grace_of
@@ -252,6 +253,8 @@ class AgentCore:
             self.on_master_shutdown(order.message, now, machine_down=machine_down)
         elif kind == agent_pb2.Event.SIGNAL_TASK:
             command_tasks.send_signal(s, event.signal_task)
+        elif kind == agent_pb2.Event.EXTEND_TASK:
+            time_limits.extend(s, event.extend_task, now)
         elif not registration.on_event(s, event, now) and not operations.on_event(s, event, now):
             s.drop("unknown event", type=str(kind))
 

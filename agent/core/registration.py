@@ -58,6 +58,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         can_pause=True,
         slows_lenders=True,
         can_signal=True,
+        can_extend=True,
     )
     register.tasks.extend(_absent_tasks(s))
     if s.archive is not None:

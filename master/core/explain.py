@@ -7,7 +7,7 @@ here changes state.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from master.core.agents import devices, recovery
 from master.core.frameworks import rights
@@ -224,10 +224,21 @@ def _path(found: Sequence[Standing], role: str) -> list[Standing]:
 
 
 def usage_findings(c: Cluster, framework: Framework) -> list[str]:
-    return [
-        _describe_usage(each, own=bool(each.framework_id))
-        for each in framework_standings(c, framework)
-    ]
+    """State the dominant share of the framework's user, as the queue does."""
+    user = c.user_of(framework)
+    # Whoever may view this framework may view the others that have the same Unix user.
+    visible = (each for each in c.frameworks.values() if each.info.user == framework.info.user)
+    share = dominant_share(c, (each for each in visible if c.user_of(each) == user))
+    return [f"user {user!r} holds {share:.1%} of the cluster"]
+
+
+def dominant_share(c: Cluster, frameworks: Iterable[Framework]) -> float:
+    """Return the largest fraction of any cluster resource that the frameworks hold together."""
+    held, total = Counter[str](), c.ledger.cluster_total()
+    for framework in frameworks:
+        for role in framework.roles:
+            held.update(c.ledger.held(framework.framework_id, role))
+    return max((held[name] / milli for name, milli in total.items() if milli), default=0.0)
 
 
 def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED) -> list[str]:
@@ -247,9 +258,7 @@ def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED
     allocator, planned = c.plans.allocator, c.plans.plan.consumers if c.plans.plan else {}
     if not members and not below and role not in c.policies and role not in planned:
         raise NotFound("role", role, "has no frameworks and no policy")
-    found = [
-        _describe_usage(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)
-    ]
+    found = [_describe_usage(each) for each in _path(c.allocator.standings(c.ledger), role)]
     if allocator is not None:
         found[:0] = allocator.report(c.ledger, now.monotonic_s).of_role(role)
     if c.identity.is_suspect:
@@ -323,16 +332,12 @@ def _describe_member(c: Cluster, framework: Framework, role: str, now: Now) -> s
     return f"{name}: {skips[0].message} ({skips[0].code}){rest}"
 
 
-def _describe_usage(each: Standing, own: bool) -> str:
-    what = f"in role {each.role!r} the framework" if own else f"role {each.role!r}"
-    parts = [f"{what} has a usage of {each.share:.1%}"]
+def _describe_usage(each: Standing) -> str:
+    parts = [f"role {each.role!r} has a usage of {each.share:.1%}"]
     if each.weight != 1:
         parts.append(f"{each.weighted_share:.1%} at weight {each.weight:g}")
-    peer_kind = "frameworks" if own else "roles"
     if each.position:
-        parts.append(f"rank {each.position} of {each.contenders} {peer_kind}")
-    else:
-        parts.append("unranked because it accepts no offers")
+        parts.append(f"rank {each.position} of {each.contenders} roles")
     if each.priority:
         parts.append(f"priority {each.priority}")
     if each.guarantee:

@@ -26,9 +26,11 @@ from mesos_py.election.base import Backoff
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
 from mesos_py.model.job_credentials import PROBE_PATH
 from mesos_py.model.job_requests import content_of, json_response, make_request
+from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.time_limits import encode_limits
 from mesos_py.security.authorization.acl_file import dump_acls
 from mesos_py.security.authorization.authorizer import Authorizer
-from mesos_py.security.caller import Caller, Login
+from mesos_py.security.caller import UNRESTRICTED, Caller, Login
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.telemetry import logs
 from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
@@ -131,6 +133,13 @@ class JobHost:
     ) -> Any:
         """Return the decoded reply for a path below /jobs/v1. Raises MesosPyError."""
         return content_of(await self.forward(caller, make_request(method, path, query, body)))
+
+    async def queue(self) -> list[QueuedJob]:
+        """List all active jobs, without starting the job scheduler. Raises MesosPyError."""
+        if not self.is_started:
+            return []
+        reply = await self.request(UNRESTRICTED, "GET", "/queue")
+        return list(map(QueuedJob._make, reply["jobs"]))
 
     async def forward(self, caller: Caller, request: Request) -> Response:
         """Forward a request to the job scheduler. Raises MesosPyError if it is not forwarded."""
@@ -264,7 +273,9 @@ class JobHost:
 
     def _next_input(self) -> Input:
         self._wake.clear()
-        message = Input()
+        policies = self._cluster.policies
+        limited = (role for role, policy in policies.items() if policy.limits_time)
+        message = Input(time_limits=encode_limits(policies, limited))
         if not self.is_up:
             start = message.start
             start.records.update(self._registry.encoded(JOBS))

@@ -22,6 +22,7 @@ from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 from mesos_py.formats import FORMAT_KEY
 from mesos_py.security import tokens
 from mesos_py.security.authorization import grants, rights
+from mesos_py.security.authorization.acl_file import PUBLIC_QUEUE
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.defaults import DEFAULTS_FILE, Defaults
 from mesos_py.security.directory import configs
@@ -112,7 +113,8 @@ class Authority:
         ca.path.chmod(0o700)
         policy.mkdir()
         pair = new_authority(CA_LIFETIME, has_issuers=bool(state.master_ids))
-        write_durably(policy / ACLS_FILE, grants.format_acls({"permissive": False}).encode())
+        acls = {"permissive": False} | ({PUBLIC_QUEUE: True} if state.master_ids else {})
+        write_durably(policy / ACLS_FILE, grants.format_acls(acls).encode())
         crl = certificates.revocation_list(pair, (), now())
         write_durably(policy / CRL_FILE, certificates.pem_of(crl))
         ca.save(state)

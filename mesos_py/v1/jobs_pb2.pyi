@@ -285,6 +285,27 @@ class Input(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class TimeLimitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _types_pb2.TimeLimits: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _types_pb2.TimeLimits | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ROUND_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
     ACLS_FIELD_NUMBER: _builtins.int
@@ -294,6 +315,7 @@ class Input(_message.Message):
     HOLD_FIELD_NUMBER: _builtins.int
     REWIND_FIELD_NUMBER: _builtins.int
     REPORTED_FIELD_NUMBER: _builtins.int
+    TIME_LIMITS_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
@@ -320,6 +342,10 @@ class Input(_message.Message):
     def reported(self) -> _containers.RepeatedCompositeFieldContainer[Global___Input.Reported]:
         """Tasks from before that rewind, which agents have reported since the last round."""
 
+    @_builtins.property
+    def time_limits(self) -> _containers.MessageMap[_builtins.str, _types_pb2.TimeLimits]:
+        """By role, for the roles whose policies set a time limit."""
+
     def __init__(
         self,
         *,
@@ -332,10 +358,11 @@ class Input(_message.Message):
         hold: _builtins.str = ...,
         rewind: _registry_pb2.Restoration | None = ...,
         reported: _abc.Iterable[Global___Input.Reported] | None = ...,
+        time_limits: _abc.Mapping[_builtins.str, _types_pb2.TimeLimits] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "cancelled", b"cancelled", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "cancelled", b"cancelled", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

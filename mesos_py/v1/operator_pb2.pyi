@@ -16,6 +16,7 @@ from mesos_py.v1 import calendar_pb2 as _calendar_pb2
 from mesos_py.v1 import history_pb2 as _history_pb2
 from mesos_py.v1 import maintenance_pb2 as _maintenance_pb2
 from mesos_py.v1 import plan_pb2 as _plan_pb2
+from mesos_py.v1 import queue_pb2 as _queue_pb2
 from mesos_py.v1 import quota_pb2 as _quota_pb2
 from mesos_py.v1 import scheduler_pb2 as _scheduler_pb2
 from mesos_py.v1 import security_pb2 as _security_pb2
@@ -98,6 +99,8 @@ class Call(_message.Message):
         DELETE_ADVANCE_RESERVATION: Call._Type.ValueType  # 1014
         SIGNAL_TASK: Call._Type.ValueType  # 1015
         ACCEPT_REGISTRY: Call._Type.ValueType  # 1016
+        GET_QUEUE: Call._Type.ValueType  # 1018
+        EXTEND_TASKS: Call._Type.ValueType  # 1019
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -157,6 +160,8 @@ class Call(_message.Message):
     DELETE_ADVANCE_RESERVATION: Call.Type.ValueType  # 1014
     SIGNAL_TASK: Call.Type.ValueType  # 1015
     ACCEPT_REGISTRY: Call.Type.ValueType  # 1016
+    GET_QUEUE: Call.Type.ValueType  # 1018
+    EXTEND_TASKS: Call.Type.ValueType  # 1019
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -852,6 +857,7 @@ class Call(_message.Message):
     DELETE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     SIGNAL_TASK_FIELD_NUMBER: _builtins.int
     AGENT_FILTER_FIELD_NUMBER: _builtins.int
+    EXTEND_TASKS_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def set_logging_level(self) -> Global___Call.SetLoggingLevel: ...
@@ -921,6 +927,8 @@ class Call(_message.Message):
     def signal_task(self) -> Global___Call.SignalTask: ...
     @_builtins.property
     def agent_filter(self) -> Global___Call.AgentFilter: ...
+    @_builtins.property
+    def extend_tasks(self) -> _queue_pb2.Extensions: ...
     def __init__(
         self,
         *,
@@ -959,10 +967,11 @@ class Call(_message.Message):
         delete_advance_reservation: _calendar_pb2.Delete | None = ...,
         signal_task: Global___Call.SignalTask | None = ...,
         agent_filter: Global___Call.AgentFilter | None = ...,
+        extend_tasks: _queue_pb2.Extensions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -1012,6 +1021,7 @@ class Response(_message.Message):
         GET_ADVANCE_RESERVATIONS: Response._Type.ValueType  # 1012
         CREATE_ADVANCE_RESERVATION: Response._Type.ValueType  # 1013
         ACCEPT_REGISTRY: Response._Type.ValueType  # 1016
+        GET_QUEUE: Response._Type.ValueType  # 1018
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -1046,6 +1056,7 @@ class Response(_message.Message):
     GET_ADVANCE_RESERVATIONS: Response.Type.ValueType  # 1012
     CREATE_ADVANCE_RESERVATION: Response.Type.ValueType  # 1013
     ACCEPT_REGISTRY: Response.Type.ValueType  # 1016
+    GET_QUEUE: Response.Type.ValueType  # 1018
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -1997,6 +2008,7 @@ class Response(_message.Message):
     GET_ADVANCE_RESERVATIONS_FIELD_NUMBER: _builtins.int
     CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     ACCEPT_REGISTRY_FIELD_NUMBER: _builtins.int
+    GET_QUEUE_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -2058,6 +2070,8 @@ class Response(_message.Message):
     def create_advance_reservation(self) -> _calendar_pb2.Status: ...
     @_builtins.property
     def accept_registry(self) -> Global___Response.AcceptRegistry: ...
+    @_builtins.property
+    def get_queue(self) -> _queue_pb2.Queue: ...
     def __init__(
         self,
         *,
@@ -2092,10 +2106,11 @@ class Response(_message.Message):
         get_advance_reservations: _calendar_pb2.Statuses | None = ...,
         create_advance_reservation: _calendar_pb2.Status | None = ...,
         accept_registry: Global___Response.AcceptRegistry | None = ...,
+        get_queue: _queue_pb2.Queue | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

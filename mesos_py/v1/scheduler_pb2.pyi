@@ -1053,12 +1053,34 @@ class Event(_message.Message):
     class Subscribed(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
+        @_typing.final
+        class TimeLimitsEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            @_builtins.property
+            def value(self) -> _types_pb2.TimeLimits: ...
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _types_pb2.TimeLimits | None = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
         HEARTBEAT_INTERVAL_SECONDS_FIELD_NUMBER: _builtins.int
         MASTER_INFO_FIELD_NUMBER: _builtins.int
         GUARANTEED_SHARE_FIELD_NUMBER: _builtins.int
         PROTOCOL_VERSION_FIELD_NUMBER: _builtins.int
         GRACE_LIMITS_FIELD_NUMBER: _builtins.int
+        TIME_LIMITS_FIELD_NUMBER: _builtins.int
         heartbeat_interval_seconds: _builtins.float
         protocol_version: _builtins.int
         """The negotiated protocol version."""
@@ -1072,6 +1094,10 @@ class Event(_message.Message):
 
         @_builtins.property
         def grace_limits(self) -> _types_pb2.GraceLimits: ...
+        @_builtins.property
+        def time_limits(self) -> _containers.MessageMap[_builtins.str, _types_pb2.TimeLimits]:
+            """By role, for the roles of the framework that have time limits."""
+
         def __init__(
             self,
             *,
@@ -1081,10 +1107,11 @@ class Event(_message.Message):
             guaranteed_share: _abc.Iterable[_types_pb2.Resource] | None = ...,
             protocol_version: _builtins.int | None = ...,
             grace_limits: _types_pb2.GraceLimits | None = ...,
+            time_limits: _abc.Mapping[_builtins.str, _types_pb2.TimeLimits] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "grace_limits", b"grace_limits", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "grace_limits", b"grace_limits", "guaranteed_share", b"guaranteed_share", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds", "_protocol_version", b"_protocol_version", "framework_id", b"framework_id", "grace_limits", b"grace_limits", "guaranteed_share", b"guaranteed_share", "heartbeat_interval_seconds", b"heartbeat_interval_seconds", "master_info", b"master_info", "protocol_version", b"protocol_version", "time_limits", b"time_limits"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__heartbeat_interval_seconds: _TypeAlias = _typing.Literal["heartbeat_interval_seconds"]  # noqa: Y015
         _WhichOneofArgType__heartbeat_interval_seconds: _TypeAlias = _typing.Literal["_heartbeat_interval_seconds", b"_heartbeat_interval_seconds"]  # noqa: Y015

@@ -3164,6 +3164,7 @@ class TaskStatus(_message.Message):
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     EXTRA_SECONDS_FIELD_NUMBER: _builtins.int
+    EXTENDED_LIMIT_SECONDS_FIELD_NUMBER: _builtins.int
     SIGNALLED_FIELD_NUMBER: _builtins.int
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
@@ -3184,6 +3185,8 @@ class TaskStatus(_message.Message):
     """
     extra_seconds: _builtins.float
     """In TASK_RUNNING: the time that the agent adds to the limit of a task on borrowed CPUs."""
+    extended_limit_seconds: _builtins.float
+    """Set once the task's time limit has been extended: the whole new limit, without the grace period."""
     signalled: _builtins.str
     """In the final update of a stopped task: which programs got the stop signal."""
     wait_reason: _builtins.str
@@ -3237,17 +3240,20 @@ class TaskStatus(_message.Message):
         not_on_agent: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
         extra_seconds: _builtins.float | None = ...,
+        extended_limit_seconds: _builtins.float | None = ...,
         signalled: _builtins.str | None = ...,
         wait_reason: _builtins.str | None = ...,
         sidecar_exits: _builtins.str | None = ...,
         machine_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
+    _WhichOneofReturnType__extended_limit_seconds: _TypeAlias = _typing.Literal["extended_limit_seconds"]  # noqa: Y015
+    _WhichOneofArgType__extended_limit_seconds: _TypeAlias = _typing.Literal["_extended_limit_seconds", b"_extended_limit_seconds"]  # noqa: Y015
     _WhichOneofReturnType__extra_seconds: _TypeAlias = _typing.Literal["extra_seconds"]  # noqa: Y015
     _WhichOneofArgType__extra_seconds: _TypeAlias = _typing.Literal["_extra_seconds", b"_extra_seconds"]  # noqa: Y015
     _WhichOneofReturnType__healthy: _TypeAlias = _typing.Literal["healthy"]  # noqa: Y015
@@ -3274,6 +3280,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__wait_reason: _TypeAlias = _typing.Literal["_wait_reason", b"_wait_reason"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__data) -> _WhichOneofReturnType__data | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__extended_limit_seconds) -> _WhichOneofReturnType__extended_limit_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__extra_seconds) -> _WhichOneofReturnType__extra_seconds | None: ...
     @_typing.overload
@@ -5761,16 +5769,45 @@ class RolePolicy(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class UserLimitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Value.Scalar: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Value.Scalar | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     WEIGHT_FIELD_NUMBER: _builtins.int
     PRIORITY_FIELD_NUMBER: _builtins.int
     GUARANTEES_FIELD_NUMBER: _builtins.int
     LIMITS_FIELD_NUMBER: _builtins.int
     NEED_LIMITS_FIELD_NUMBER: _builtins.int
     AGENTS_FIELD_NUMBER: _builtins.int
+    USER_LIMITS_FIELD_NUMBER: _builtins.int
+    USER_JOBS_FIELD_NUMBER: _builtins.int
+    DEFAULT_TIME_LIMIT_FIELD_NUMBER: _builtins.int
+    MAX_TIME_LIMIT_FIELD_NUMBER: _builtins.int
     weight: _builtins.float
     """Share relative to sibling roles. Default: 1."""
     priority: _builtins.int
     """Highest first, if the allocator supports priorities. Default: 0."""
+    user_jobs: _builtins.int
+    default_time_limit: _builtins.float
+    """The time limit of a task that has none, and the longest one, in seconds. Services are exempt."""
+    max_time_limit: _builtins.float
     @_builtins.property
     def guarantees(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]:
         """Scalar resources guaranteed to the role and its descendants."""
@@ -5787,6 +5824,12 @@ class RolePolicy(_message.Message):
     def agents(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Agents (by hostname or ID) dedicated to the role and its descendants."""
 
+    @_builtins.property
+    def user_limits(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]:
+        """For each field below, a role that does not set it has the value of its nearest ancestor.
+        Maximum scalar resources and running batch tasks of one user. A gang counts as one task.
+        """
+
     def __init__(
         self,
         *,
@@ -5796,21 +5839,63 @@ class RolePolicy(_message.Message):
         limits: _abc.Mapping[_builtins.str, Global___Value.Scalar] | None = ...,
         need_limits: _abc.Mapping[_builtins.str, Global___Value.Scalar] | None = ...,
         agents: _abc.Iterable[_builtins.str] | None = ...,
+        user_limits: _abc.Mapping[_builtins.str, Global___Value.Scalar] | None = ...,
+        user_jobs: _builtins.int | None = ...,
+        default_time_limit: _builtins.float | None = ...,
+        max_time_limit: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "_weight", b"_weight", "priority", b"priority", "weight", b"weight"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_default_time_limit", b"_default_time_limit", "_max_time_limit", b"_max_time_limit", "_priority", b"_priority", "_user_jobs", b"_user_jobs", "_weight", b"_weight", "default_time_limit", b"default_time_limit", "max_time_limit", b"max_time_limit", "priority", b"priority", "user_jobs", b"user_jobs", "weight", b"weight"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "_weight", b"_weight", "agents", b"agents", "guarantees", b"guarantees", "limits", b"limits", "need_limits", b"need_limits", "priority", b"priority", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_default_time_limit", b"_default_time_limit", "_max_time_limit", b"_max_time_limit", "_priority", b"_priority", "_user_jobs", b"_user_jobs", "_weight", b"_weight", "agents", b"agents", "default_time_limit", b"default_time_limit", "guarantees", b"guarantees", "limits", b"limits", "max_time_limit", b"max_time_limit", "need_limits", b"need_limits", "priority", b"priority", "user_jobs", b"user_jobs", "user_limits", b"user_limits", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__default_time_limit: _TypeAlias = _typing.Literal["default_time_limit"]  # noqa: Y015
+    _WhichOneofArgType__default_time_limit: _TypeAlias = _typing.Literal["_default_time_limit", b"_default_time_limit"]  # noqa: Y015
+    _WhichOneofReturnType__max_time_limit: _TypeAlias = _typing.Literal["max_time_limit"]  # noqa: Y015
+    _WhichOneofArgType__max_time_limit: _TypeAlias = _typing.Literal["_max_time_limit", b"_max_time_limit"]  # noqa: Y015
     _WhichOneofReturnType__priority: _TypeAlias = _typing.Literal["priority"]  # noqa: Y015
     _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
+    _WhichOneofReturnType__user_jobs: _TypeAlias = _typing.Literal["user_jobs"]  # noqa: Y015
+    _WhichOneofArgType__user_jobs: _TypeAlias = _typing.Literal["_user_jobs", b"_user_jobs"]  # noqa: Y015
     _WhichOneofReturnType__weight: _TypeAlias = _typing.Literal["weight"]  # noqa: Y015
     _WhichOneofArgType__weight: _TypeAlias = _typing.Literal["_weight", b"_weight"]  # noqa: Y015
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__default_time_limit) -> _WhichOneofReturnType__default_time_limit | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_time_limit) -> _WhichOneofReturnType__max_time_limit | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__priority) -> _WhichOneofReturnType__priority | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__user_jobs) -> _WhichOneofReturnType__user_jobs | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__weight) -> _WhichOneofReturnType__weight | None: ...
 
 Global___RolePolicy: _TypeAlias = RolePolicy  # noqa: Y015
+
+@_typing.final
+class TimeLimits(_message.Message):
+    """The time limits that apply in a role, including inherited ones."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DEFAULT_SECONDS_FIELD_NUMBER: _builtins.int
+    MAX_SECONDS_FIELD_NUMBER: _builtins.int
+    default_seconds: _builtins.float
+    max_seconds: _builtins.float
+    def __init__(
+        self,
+        *,
+        default_seconds: _builtins.float = ...,
+        max_seconds: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_max_seconds", b"_max_seconds", "max_seconds", b"max_seconds"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_seconds", b"_max_seconds", "default_seconds", b"default_seconds", "max_seconds", b"max_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__max_seconds: _TypeAlias = _typing.Literal["max_seconds"]  # noqa: Y015
+    _WhichOneofArgType__max_seconds: _TypeAlias = _typing.Literal["_max_seconds", b"_max_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_seconds) -> _WhichOneofReturnType__max_seconds | None: ...
+
+Global___TimeLimits: _TypeAlias = TimeLimits  # noqa: Y015
 
 @_typing.final
 class Metric(_message.Message):

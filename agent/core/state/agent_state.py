@@ -270,6 +270,7 @@ class AgentState:
         limitation: pb.TaskResourceLimitation | None = None,
         returned: bool = False,
         wait_reason: str = "",
+        extended_s: float = 0.0,
     ) -> None:
         """Create a status update for the task and queue it for delivery."""
         status = pb.TaskStatus()
@@ -289,6 +290,8 @@ class AgentState:
             status.sidecar_exits = task.executor.sidecar_exits
         if task.extra_s and state == pb.TASK_RUNNING:
             status.extra_seconds = task.extra_s
+        if limit_s := extended_s or (task.status and task.status.extended_limit_seconds):
+            status.extended_limit_seconds = limit_s
         if exit is not None:
             exit.fill(status)
             if task.executor.signalled:

@@ -16,6 +16,9 @@ from agent.core.state.records import Task
 from agent.core.tasks import completion_deadline
 from mesos_py.base.clock import Now
 from mesos_py.model.stopping import signal_name
+from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.time_limits import extend_to, limit_of
+from mesos_py.v1.queue_pb2 import Extension
 
 
 class Limit(enum.IntEnum):
@@ -71,3 +74,20 @@ def notify(s: AgentState, task: Task) -> None:
     s.journal.task(task)
     name = signal_name("notice_signal", task.info.kill_policy.stop.notice_signal)
     s.effects.append(SignalContainer(task.executor.container_id, name, is_notice=True))
+
+
+def extend(s: AgentState, order: Extension, now: Now) -> None:
+    """Raise a running task's time limit, and confirm the new limit with a status update."""
+    task = s.tasks.get((order.framework_id.value, order.task_id.value))
+    at_s = None if task is None else s.timers.at_s(("completion", task.executor.container_id))
+    if task is None or at_s is None or task.state != TASK_RUNNING or task.executor.terminating:
+        s.drop("extension of a task that is not running", task=order.task_id.value)
+        return
+    ran_s = task.next_limit_s - (at_s - now.monotonic_s)
+    # The limits are changed in the TaskInfo, which the checkpoint and REGISTER already contain.
+    extend_to(task.info, order.limit_seconds)
+    if task.info.kill_policy.stop.notice_after.nanoseconds / 1e9 > ran_s:
+        task.was_notified = False
+    s.journal.task(task)
+    watch(s, task, ran_s, now)
+    s.report(task, TASK_RUNNING, now, extended_s=max(order.limit_seconds, limit_of(task.info)))

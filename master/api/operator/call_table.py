@@ -19,6 +19,7 @@ from master.api.operator.master_info import (
 )
 from master.api.operator.plans import PlanCalls
 from master.api.operator.queries import Queries
+from master.api.operator.queue import QueueCalls
 from master.api.operator.roles import RoleCalls
 from master.api.operator.security_policy import SecurityPolicyCalls
 from master.api.operator.snapshots import Snapshots
@@ -39,6 +40,7 @@ class Handlers(Protocol):
     master: MasterCalls
     plans: PlanCalls
     queries: Queries
+    queue: QueueCalls
     roles: RoleCalls
     security_policy: SecurityPolicyCalls
     snapshots: Snapshots
@@ -281,6 +283,16 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         lambda service, call, caller: service.changes.signal_task(call, caller),
         requires=permissions.checked_by_handler,
         mutates=True,
+    ),
+    op.Call.EXTEND_TASKS: CallSpec(
+        lambda service, call, caller: service.changes.extend_tasks(call, caller),
+        requires=permissions.checked_by_handler,
+        mutates=True,
+    ),
+    op.Call.GET_QUEUE: CallSpec(
+        lambda service, _, caller: service.queue.get(caller),
+        requires=permissions.filtered,
+        mutates=False,
     ),
     op.Call.RESERVE_RESOURCES: CallSpec(
         lambda service, call, caller: service.changes.reserve_resources(call, caller),

@@ -1,15 +1,16 @@
-"""Operator calls that end frameworks and tasks, or change reservations and volumes."""
+"""Operator calls that end frameworks, control tasks, or change reservations and volumes."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
-from master.api.operator import lookups
+from master.api.operator import lookups, permissions
 from master.api.operator.visibility import Visibility, roles_of
 from master.api.runtime.shell import Shell
 from master.core.offers.operation_status import resources_of
 from master.core.state.records import Task
-from master.core.tasks import kills
+from master.core.tasks import extensions, kills
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
 from mesos_py.model.stopping import check_kill_policy, signal_name
 from mesos_py.model.task_states import is_terminal, short_name
@@ -17,7 +18,11 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.queue_pb2 import Extension
 
+# How often and for how long to look for the agents' confirmations of an extension.
+_CONFIRM_POLL_S: Final = 0.05
+_CONFIRM_POLLS: Final = 60
 _ON_VOLUMES: Final = frozenset(
     {pb.Offer.Operation.DESTROY, pb.Offer.Operation.GROW_VOLUME, pb.Offer.Operation.SHRINK_VOLUME}
 )
@@ -55,7 +60,32 @@ class Changes:
         kills.send_signal(self._shell.core.cluster, task, name)
         return op.Response(type=op.Response.DONE)
 
-    def _live_task(self, wanted: op.Call.KillTask | op.Call.SignalTask, caller: Caller) -> Task:
+    async def extend_tasks(self, call: op.Call, caller: Caller) -> op.Response:
+        """Extend time limits, and wait until the agents have stored the new limits."""
+        c, request = self._shell.core.cluster, call.extend_tasks
+        if not request.tasks:
+            raise InvalidValue("tasks", [], "must not be empty")
+        named = {self._live_task(each, caller): each.limit_seconds for each in request.tasks}
+        wanted = extensions.with_gangs(c, named)
+        for task in wanted if request.force else ():
+            caller.require(Action.UPDATE_QUOTAS, task.role)
+        extensions.request(c, wanted, self._shell.now(), force=request.force)
+        self._shell.rearm()
+        for _ in range(_CONFIRM_POLLS):
+            await asyncio.sleep(_CONFIRM_POLL_S)
+            missing = [task.task_id for task in wanted if task.extended_s < wanted[task]]
+            if not missing:
+                return op.Response(type=op.Response.DONE)
+        # The service audits only calls that succeed, but this call may have taken effect.
+        caller.record("extend_tasks", request=permissions.arguments(call), unconfirmed=len(missing))
+        raise Conflict(
+            f"the extension of {len(missing)} of {len(wanted)} tasks, such as {missing[0]!r}, "
+            "was not confirmed by the agent; `mesos-py queue` shows the time left"
+        )
+
+    def _live_task(
+        self, wanted: op.Call.KillTask | op.Call.SignalTask | Extension, caller: Caller
+    ) -> Task:
         """Find a non-terminal task that the caller is allowed to kill."""
         c = self._shell.core.cluster
         with lookups.named_task(c, wanted.framework_id.value, wanted.task_id.value, caller) as task:

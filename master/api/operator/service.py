@@ -21,6 +21,7 @@ from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.master_info import MasterCalls, TermInfo
 from master.api.operator.plans import PlanCalls
 from master.api.operator.queries import Queries
+from master.api.operator.queue import QueueCalls
 from master.api.operator.roles import RoleCalls
 from master.api.operator.sandboxes import SandboxCalls
 from master.api.operator.security_policy import SecurityPolicyCalls
@@ -62,6 +63,7 @@ class OperatorService:
         self.master = MasterCalls(shell, flags, term_info)
         self.queries = Queries(shell, usage, self.history)
         self.sandboxes = SandboxCalls(shell, relay, self.history)
+        self.queue = QueueCalls(shell)
         self.changes = Changes(shell)
         self._durable = DurableChanges(shell)
         self.maintenance = MaintenanceCalls(shell, self._durable)

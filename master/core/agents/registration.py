@@ -368,7 +368,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.agent_of_link[admission.link] = agent_id
     agent.stream_attempt = admission.stream_attempt
     agent.pings_unanswered, agent.can_lend = 0, call.slows_lenders
-    agent.can_signal = call.can_signal
+    agent.can_signal, agent.can_extend = call.can_signal, call.can_extend
     # The agent may have restarted with sampling turned off.
     agent.network = None
     agent.origin, agent.problems = call.origin, health.parse(call.problems)

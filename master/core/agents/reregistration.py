@@ -15,7 +15,7 @@ from master.core.offers import loans, operation_status
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
-from master.core.tasks import kills, leftovers, master_updates
+from master.core.tasks import extensions, kills, leftovers, master_updates
 from master.core.tasks.reconcile import resend_terminal_state
 from master.core.validation.framework_checks import checked_roles
 from mesos_py.base.clock import Now
@@ -304,6 +304,7 @@ def _merge_task(
         task.kill_pending, task.pending_kill = True, framework.early_kills.pop(task_id)
         task.has_long_grace = True  # Provisional; `send_kill` below sets the real value.
     loans.on_reported(c, task, item, now)
+    extensions.on_reported(c, task, item, now)
     if is_terminal(task.state):
         task.released_wall_s = task.released_wall_s or now.wall_s
         task.ended_wall_s = task.ended_wall_s or _reported_end_s(item)

@@ -33,6 +33,7 @@ from mesos_py.errors import (
     shortened,
 )
 from mesos_py.model.task_states import is_terminal
+from mesos_py.model.time_limits import encode_limits
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -114,6 +115,7 @@ def _send_subscribed(c: Cluster, framework: Framework, call: sched.Call, now: No
         protocol_version=standbys.protocol_of(c, call),
         guaranteed_share=guarantees.for_subscription(c, framework),
         grace_limits=kills.grace_limits(c),
+        time_limits=encode_limits(c.policies, framework.roles),
     )
     c.to_framework(framework, sched.Event(type=sched.Event.SUBSCRIBED, subscribed=subscribed))
     c.to_framework(framework, sched.Event(type=sched.Event.HEARTBEAT))

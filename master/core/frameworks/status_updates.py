@@ -9,7 +9,7 @@ from master.core.offers import loans
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
-from master.core.tasks import leftovers, master_updates, preemption, reconcile
+from master.core.tasks import extensions, leftovers, master_updates, preemption, reconcile
 from master.core.tasks.kills import copy_policy, send_kill
 from master.core.transactions import earmarks
 from mesos_py.base.clock import Now
@@ -128,6 +128,8 @@ def apply(
             # This must follow `release`. Otherwise `end_loan` would take back the CPUs that the
             # lending task had lent, and needlessly rescind the offers that contain them.
             loans.end_loan(c, task, now)
+    elif task.extras is not None:
+        extensions.adopt(c, task, status, now)
     if task.update_state is None or (task.update_state, state) in _TRANSITIONS:
         if state in _RETURNED and state != task.update_state and status.not_on_agent:
             c.counters["launches_returned"] += 1

@@ -22,6 +22,8 @@ from mesos_py.errors import (
 )
 from mesos_py.model.precedence import set_precedence
 from mesos_py.model.task_features import check_features
+from mesos_py.model.task_units import unit_labels
+from mesos_py.model.time_limits import limits_in
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion
 from mesos_py.security.authorization.actions import Action
@@ -231,6 +233,10 @@ class LaunchPlan:
             framework.framework_id, task_id, agent_id, info.name, self.role, resources, executor_id
         )
         task.launched_s, task.launched_wall_s = now
+        limits = limits_in(c.policies, self.role) if c.policies else None
+        if limits is not None and not unit_labels(info.labels).service:
+            limits.impose(info)
+            basic = False
         if self.max_task_s is not None:
             task.short, basic = self.short, False
             self._limit_time(info, self.max_task_s)

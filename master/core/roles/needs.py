@@ -23,6 +23,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.constraints import where_of
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 from mesos_py.model.task_units import check_priority
+from mesos_py.model.time_limits import limits_in
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
@@ -177,6 +178,10 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         if role not in framework.roles or role in framework.withdrawn_roles:
             state.reductions.append(f"{what}: the framework no longer has the role {role!r}")
             continue
+        times = None if item.service else limits_in(c.policies, role)
+        if times and not times.allows(item.max_task_duration.nanoseconds / 1e9):
+            state.reductions.append(f"{what}: dropped, its time limit is above {times.maximum}")
+            continue
         resources = Resources.from_proto("requests.resources", item.resources)
         requested = item.count if item.HasField("count") else 1
         limiting, limit = _limit(c, role)
@@ -197,6 +202,8 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         accepted = pb.Request()
         accepted.CopyFrom(item)
         accepted.count, accepted.role = count, role
+        if times and not item.HasField("max_task_duration"):
+            accepted.max_task_duration.nanoseconds = round(times.default_s * 1e9)
         state.accepted.append(accepted)
         rows.append(need_of(accepted, role, offset_s))
     state.rows = tuple(rows)

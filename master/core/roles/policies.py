@@ -17,7 +17,7 @@ from master.core.offers import offer_lifecycle
 from master.core.roles import needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Offer
-from master.core.state.registry import ROLE, WEIGHT
+from master.core.state.registry import ROLE, ROLE_LIMITS, WEIGHT
 from master.core.validation.policy_checks import Violation, find_violations
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
@@ -45,6 +45,10 @@ FIELDS: Final = {
     "limits": "limit",
     "need_limits": "need_limit",
     "agents": "agents",
+    "user_limits": "user_limit",
+    "user_jobs": "user_jobs",
+    "default_time_limit": "default_time_limit_s",
+    "max_time_limit": "max_time_limit_s",
 }
 _WIRE: Final = {attribute: wire for wire, attribute in FIELDS.items()}
 
@@ -156,6 +160,8 @@ def _records(c: Cluster, change: Change, merged: RolePolicy) -> dict[str, Messag
         records[WEIGHT + change.role] = weight
     if set(fields) - {"weight"}:
         records[ROLE + change.role] = role_record(merged)
+    if merged.limits_time or merged.user_limit or merged.user_jobs is not None:
+        records[ROLE_LIMITS] = reg.Role()
     return records
 
 
@@ -186,7 +192,7 @@ def _reject_misspelled(
     suspects = [
         (f"{names[role]}.{_WIRE[field]}", name, meant)
         for role, policy in changed.items()
-        for field in ("guarantee", "limit", "need_limit")
+        for field in ("guarantee", "limit", "need_limit", "user_limit")
         for name in getattr(policy, field)
         if name not in getattr(c.latest_policies.get(role, DEFAULT_POLICY), field)
         and (meant := likely_meant(name)) is not None

@@ -36,6 +36,11 @@ _NAMES: Final = re.compile(
 _NOBODY: Final = Caller(Policy(Authorizer(permissive=False)))
 
 
+def without_quoted(message: str) -> str:
+    """Hide every quoted name in a message, such as the names of a framework's own needs."""
+    return re.sub(rf"(?<!\w){_QUOTED}", HIDDEN, message)
+
+
 class Disclosure:
     """A filter that hides the frameworks and roles that one caller may not view.
 

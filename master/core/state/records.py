@@ -81,6 +81,8 @@ class Task:
     released_wall_s: float | None = None
     # None if the task has never lent its CPUs.
     loans: Loans | None = None
+    # The time limit after the latest extension that the agent has confirmed, or 0.
+    extended_s: float = 0.0
     # The cached value of `unit`, which the allocator reads for every preemption candidate.
     _unit: UnitLabels | None = None
     # The cached description of this task for the allocator.
@@ -606,6 +608,7 @@ class Agent:
     # Whether the agent slows a task on PAUSE_TASK.
     can_lend: bool = False
     can_signal: bool = False
+    can_extend: bool = False
     # Whether a transaction is waiting for preempted tasks on this agent to exit. A loan would
     # give their CPUs to other work.
     is_preempting: bool = False

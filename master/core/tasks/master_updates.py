@@ -47,7 +47,9 @@ def set_unreachable_time(status: pb.TaskStatus, agent: Agent) -> None:
 
 
 def add_loans(status: pb.TaskStatus, task: Task, now: Now) -> None:
-    """Set the `pause` of a TASK_RUNNING status if the task lends or has lent its CPUs."""
+    """Add what postpones a task's time limit to a status: its CPU loans and its extension."""
+    if task.extended_s:
+        status.extended_limit_seconds = task.extended_s
     if task.loans is not None and status.state == TASK_RUNNING:
         status.pause.CopyFrom(task.loans.describe(now.monotonic_s))
 

@@ -35,7 +35,7 @@ def summary(c: Cluster, framework: Framework, now: Now) -> list[str]:
     history = c.transactions.histories.get(framework.framework_id)
     if history is None:
         watching = framework.framework_id in c.transactions.watchers
-        return ["it watches the cell state and has not committed a transaction"] if watching else []
+        return ["it has not tried to start a task yet"] if watching else []
     share = history.conflicts / max(1, history.commits)
     found = [f"transactions: {history.commits}, with conflicts: {history.conflicts} ({share:.0%})"]
     if history.rejected:

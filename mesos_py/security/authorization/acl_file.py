@@ -19,19 +19,23 @@ from mesos_py.security.authorization.authorizer import Authorizer, Entity, Rule
 from mesos_py.security.joining.members import AGENT_PREFIX, ALL_AGENTS
 
 FIELD: Final = "acls"
+PUBLIC_QUEUE: Final = "public_queue"
 _BOOLEANS: Final = {"true": True, "false": False}
 
 
 def parse_acls(text: str, source: str) -> Authorizer:
     """Parse an ACL document. Raises InvalidValue with the path of the offending value."""
     document = textfiles.parse_strict_json(FIELD, text, source=source)
-    content = fields.json_object(FIELD, document, ["permissive", *map(str, Action), *UNUSED])
+    content = fields.json_object(
+        FIELD, document, ["permissive", PUBLIC_QUEUE, *map(str, Action), *UNUSED]
+    )
     permissive = content.pop("permissive", True)
     if isinstance(permissive, str):
         # The Mesos JSON parser accepts quoted booleans.
         permissive = _BOOLEANS.get(permissive, permissive)
     if not isinstance(permissive, bool):
         raise InvalidValue(f"{FIELD}.permissive", permissive, "must be true or false")
+    is_public = fields.boolean(f"{FIELD}.{PUBLIC_QUEUE}", content.pop(PUBLIC_QUEUE, False))
     rules: dict[Action, list[Rule]] = {}
     for name, entries in content.items():
         action = None if name in UNUSED else Action(name)
@@ -42,12 +46,14 @@ def parse_acls(text: str, source: str) -> Authorizer:
         ]
         if action is not None:
             rules[action] = parsed
-    return Authorizer(rules, permissive=permissive)
+    return Authorizer(rules, permissive=permissive, public_queue=is_public)
 
 
 def dump_acls(authorizer: Authorizer) -> str:
     """Return a document from which `parse_acls` builds an equal authorizer."""
     content: dict[str, object] = {"permissive": authorizer.permissive}
+    if authorizer.public_queue:
+        content[PUBLIC_QUEUE] = True
     for action, rules in authorizer.rules.items():
         content[str(action)] = [
             {"principals": _dumped(rule.principals), OBJECT_KEY[action]: _dumped(rule.objects)}

@@ -54,10 +54,17 @@ class Authorizer:
     """An immutable set of ACLs. The default allows everything."""
 
     def __init__(
-        self, rules: Mapping[Action, Sequence[Rule]] | None = None, *, permissive: bool = True
+        self,
+        rules: Mapping[Action, Sequence[Rule]] | None = None,
+        *,
+        permissive: bool = True,
+        public_queue: bool = False,
     ) -> None:
         self.rules = dict(rules or {})
         self.permissive = permissive
+        # Whether every principal sees a summary of all work. This is not an action, because a
+        # permissive policy would grant a new action without the operator's consent.
+        self.public_queue = public_queue
         self._decisions: dict[tuple[str | None, Action, str | None], Decision] = {}
         self._unrestricted: dict[tuple[str | None, Action], bool] = {}
 

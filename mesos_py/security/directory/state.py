@@ -1,7 +1,8 @@
 """Read and write `ca/state.json`, which records the security directory's format version.
 
 Version 1 directories lack the file. Version 3 adds `master_ids`, and is written only for a
-directory from `setup cluster`.
+directory from `setup cluster`. Version 4 marks such a directory whose policy began with
+`public_queue`, which older releases cannot parse.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from mesos_py.security.defaults import check_master
 from mesos_py.security.directory.names import checked_host
 
 FILE: Final = "state.json"
-FORMAT: Final = 3
+FORMAT: Final = 4
 MAX_SERVER_ID: Final = 255
 
 
@@ -46,6 +47,8 @@ class State(NamedTuple):
     complete: bool = True
     # The ZooKeeper server ID of each master's host. Empty in a directory from `security init`.
     master_ids: Mapping[str, int] = MappingProxyType({})
+    # The format to write if there are `master_ids`. An existing directory keeps its format.
+    version: int = FORMAT
 
     @property
     def is_rotating(self) -> bool:
@@ -59,7 +62,8 @@ def read_state(path: Path) -> State:
     source = str(path)
     text = textfiles.read_text("directory", path)
     content = textfiles.parse_strict_json("directory", text, source=source)
-    keys = State._fields if pop_format(source, content, FORMAT) >= 3 else State._fields[:-1]
+    version = pop_format(source, content, FORMAT)
+    keys = State._fields[: -1 if version >= 3 else -2]
     content = fields.json_object(source, content, keys, keys)
     if master := fields.string(f"{source}: master", content["master"]):
         check_master(f"{source}: master", master)
@@ -71,7 +75,14 @@ def read_state(path: Path) -> State:
     if not isinstance(complete, bool):
         raise InvalidValue(f"{source}: complete", complete, "must be true or false")
     master_ids = parse_master_ids(f"{source}: master_ids", content.get("master_ids", {}))
-    return State(master, revoked, stage and Stage(stage), complete, master_ids)
+    return State(
+        master,
+        revoked,
+        stage and Stage(stage),
+        complete,
+        master_ids,
+        version if master_ids else FORMAT,
+    )
 
 
 def parse_master_ids(field: str, value: object) -> dict[str, int]:
@@ -84,7 +95,8 @@ def parse_master_ids(field: str, value: object) -> dict[str, int]:
 
 def write_state(path: Path, state: State) -> None:
     """Replace `state.json` atomically."""
-    content = {FORMAT_KEY: FORMAT, **state._asdict()}
+    content = {FORMAT_KEY: state.version, **state._asdict()}
+    del content["version"]
     if not state.master_ids:
         del content["master_ids"]
         content[FORMAT_KEY] = 2

@@ -121,8 +121,7 @@ def test_explain_reports_that_a_disconnected_framework_gets_no_offers(world):
     framework.disconnect()
     assert findings(framework) == [
         "the framework is not connected, so it is offered nothing",
-        "role '*' has a usage of 0.0%, unranked because it accepts no offers",
-        "in role '*' the framework has a usage of 0.0%, unranked because it accepts no offers",
+        f"user {framework.info.user!r} holds 0.0% of the cluster",
         "it has never been sent an offer by this master",
     ]
 

@@ -51,11 +51,13 @@ def test_explain_lists_shares_from_ancestor_role_down_to_framework(world, alloca
         ("a/b", ""),
         ("a/b", framework.id),
     ]
-    assert explain.usage_findings(world.cluster, record) == [
+    assert role_findings(world, "a/b")[:2] == [
         "role 'a' has a usage of 25.0%, rank 1 of 1 roles, priority 7",
         "role 'a/b' has a usage of 25.0%, 12.5% at weight 2, rank 1 of 1 roles",
-        "in role 'a/b' the framework has a usage of 25.0%, rank 2 of 3 frameworks, "
-        "lacks cpus:1.5 of what it needs",
+    ]
+    assert listed[-1] == own
+    assert explain.usage_findings(world.cluster, record) == [
+        f"user {record.info.user!r} holds 0.0% of the cluster"
     ]
 
 
@@ -79,12 +81,10 @@ def test_explain_role_lists_subroles_then_frameworks_by_rank(world, allocator):
     ]
 
 
-def test_role_that_accepts_no_offers_is_reported_as_unranked(world, allocator):
+def test_role_that_accepts_no_offers_is_reported_without_a_rank(world, allocator):
     world.framework("f", role="a")
     allocator.fixed_standings = (standing("a", position=0, contenders=2),)
-    assert role_findings(world, "a")[0] == (
-        "role 'a' has a usage of 25.0%, unranked because it accepts no offers"
-    )
+    assert role_findings(world, "a")[0] == ("role 'a' has a usage of 25.0%")
 
 
 def test_explain_role_reports_guarantee_limits_and_dedicated_agents(world):

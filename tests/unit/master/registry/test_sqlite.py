@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from master.core.roles.policies import read_role
 from master.core.state import calendar
 from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
 from master.plans import parser
@@ -18,6 +19,7 @@ from mesos_py.security.policy import contents
 from mesos_py.v1 import security_pb2
 from mesos_py.v1.calendar_pb2 import Reservation
 from mesos_py.v1.plan_pb2 import Revision
+from mesos_py.v1.registry_pb2 import Role
 from tests.kit.master.storage_contract import StorageContract
 
 pytestmark = pytest.mark.long
@@ -115,7 +117,7 @@ def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
 async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 6")
+    refused(tmp_path, "has format 99, and this version supports up to 7")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -237,6 +239,7 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
         **({SECURITY_POLICY: POLICY} if format > 3 else {}),
         **({f"jobs/upload/{'0' * 64}/ann": b""} if format > 4 else {}),
         **({"calendar/demo": RESERVATION.SerializeToString()} if format > 5 else {}),
+        **({"role-limits": b"", "role/eng": b"\n\x02@\x03"} if format > 6 else {}),
     }
 
 
@@ -299,6 +302,12 @@ async def test_advance_reservation_in_a_format_6_registry_still_parses(tmp_path)
     assert format_of(tmp_path) == 6
     found = calendar.parse(Reservation.FromString((await read(tmp_path))["calendar/demo"]))
     assert (found.role, str(found.bundle), found.placed) == ("eng", "cpus:2", {"S1": 3})
+
+
+async def test_role_limit_in_a_format_7_registry_still_parses(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-7.sqlite", tmp_path / NAME)
+    assert format_of(tmp_path) == 7
+    assert read_role("eng", Role.FromString((await read(tmp_path))["role/eng"])).user_jobs == 3
 
 
 async def test_restored_registry_becomes_private_to_its_owner(tmp_path):

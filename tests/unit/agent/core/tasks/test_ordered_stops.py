@@ -221,3 +221,39 @@ def test_preemption_signal_is_sent_only_if_the_first_cause_is_an_interruption(ca
     preempt(world)
 
     assert signals(world) == [f"stop {expected}"]
+
+
+def extend(world, limit_s):
+    [(framework_id, task_id)] = world.core.state.tasks
+    ids = {"framework_id": {"value": framework_id}, "task_id": {"value": task_id}}
+    world.master(Event(type=Event.EXTEND_TASK, extend_task=ids | {"limit_seconds": limit_s}))
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("ran_s", [10, 70])
+def test_extension_postpones_the_notice_the_stop_and_the_kill_once(ran_s, restarts):
+    world, seen = limited(), []
+    world.advance(ran_s)
+
+    extend(world, 300)
+    extend(world, 300)
+    assert world.last("t").extended_limit_seconds == 300
+    if restarts:
+        world.restart()
+    world.effects.clear()
+    for seconds in (259 - ran_s, 2, 38, 2, 28, 2):
+        world.advance(seconds)
+        seen.append(len(signals(world)))
+
+    assert signals(world) == ["SIGUSR1", "stop SIGINT", "SIGKILL"]
+    assert seen == [0, 1, 1, 2, 2, 3]
+
+
+def test_extension_of_a_task_that_is_being_stopped_is_not_confirmed():
+    world = limited()
+    world.advance(101)
+    world.acknowledge_all("t")
+
+    extend(world, 300)
+
+    assert not world.last("t").extended_limit_seconds

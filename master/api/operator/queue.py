@@ -1,0 +1,43 @@
+"""The operator call that lists the queue."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from master.api.runtime.shell import Shell
+from master.core.queue import work
+from master.core.queue.listing import Listing
+from mesos_py.base.time_slicing import SLICE_S, sliced
+from mesos_py.errors import MesosPyError
+from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.security.caller import Caller
+from mesos_py.v1 import operator_pb2 as op
+
+_JOBS_TIMEOUT_S: Final = 5.0
+
+
+class QueueCalls:
+    """The handler of GET_QUEUE. `list_jobs` asks the job scheduler for its jobs."""
+
+    def __init__(self, shell: Shell) -> None:
+        self._shell = shell
+        self.list_jobs: Callable[[], Awaitable[list[QueuedJob]]] | None = None
+        # All callers ask the job scheduler as the master, and must not use up its request limit.
+        self._turn = asyncio.Lock()
+
+    async def get(self, caller: Caller) -> op.Response:
+        jobs, gaps = [], []
+        try:
+            async with asyncio.timeout(_JOBS_TIMEOUT_S), self._turn:
+                jobs = await self.list_jobs() if self.list_jobs else []
+        except (MesosPyError, TimeoutError):
+            gaps.append("the job scheduler did not answer, so waiting jobs and numbers are missing")
+        c, now = self._shell.core.cluster, self._shell.now()
+        listing = Listing(c, caller, now)
+        response = op.Response(type=op.Response.GET_QUEUE, get_queue=listing.overview())
+        found = work.running(c, jobs) + work.waiting(c, jobs, now)
+        response.get_queue.entries.extend(filter(None, await sliced(listing.entry, found, SLICE_S)))
+        response.get_queue.gaps.extend(gaps)
+        return response

@@ -1,0 +1,1 @@
+"""The listing of running and waiting work. Nothing here changes state."""

@@ -1,0 +1,164 @@
+"""Describe the queue to one caller.
+
+A caller sees in full the work that the ACLs let the caller view. Under a policy with
+`public_queue`, an authenticated caller also sees a summary of all other work, and the calendar.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from master.allocator.quantities import add
+from master.core import explain
+from master.core.queue.work import Work
+from master.core.state.calendar import times
+from master.core.state.cluster import Cluster
+from master.core.state.disclosure import HIDDEN, Disclosure, without_quoted
+from master.core.state.records import Framework, Task
+from master.core.state.windows import maintenance_times
+from mesos_py.allocation import Queued, Tenant
+from mesos_py.base.clock import Now
+from mesos_py.model.time_limits import grace_after_limit_s
+from mesos_py.resources.vector import MILLI
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.launches import effective_user
+from mesos_py.security.caller import Caller
+from mesos_py.v1.queue_pb2 import Entry, Idle, Period, Queue
+
+# A booking is reported once it has kept resources idle for this long.
+LONG_IDLE_S: Final = 3600.0
+_MAX_AWAITED: Final = 20
+# Some frameworks are named after their command lines, so other users see only a plain first word.
+_PUBLIC_NAME: Final = re.compile(r"\w[\w./-]{0,99}(?=:? |\Z)")
+
+
+class Listing:
+    """A builder of one caller's GET_QUEUE response."""
+
+    def __init__(self, c: Cluster, caller: Caller, now: Now) -> None:
+        self._c, self._caller, self._now = c, caller, now
+        self._is_public = caller.policy.authorizer.public_queue and caller.principal is not None
+        self._disclosure = Disclosure(c, caller)
+        self._offset_s = now.wall_s - now.monotonic_s
+
+    def overview(self) -> Queue:
+        """Return the response without its entries."""
+        c, free, total = self._c, Counter[str](), Counter[str]()
+        for agent in c.agents.values():
+            if not agent.why_inactive and c.ledger.has(agent.agent_id):
+                free.update(c.ledger.unallocated(agent.agent_id).unreserved.scalars)
+                total.update(c.capacity(agent).unreserved.scalars)
+        users: defaultdict[str, list[Framework]] = defaultdict(list)
+        for framework in c.frameworks.values():
+            if self._is_public or self._disclosure.framework(framework.framework_id):
+                users[c.user_of(framework)].append(framework)
+        sees_all = self._caller.may_all(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
+        return Queue(
+            time=self._now.wall_s,
+            free=_amounts({name: free[name] for name in total}),
+            total=_amounts(total),
+            shares={user: explain.dominant_share(c, own) for user, own in users.items()},
+            calendar=sorted(self._calendar(), key=lambda each: each.start_time),
+            restricted=not (self._is_public or sees_all),
+            gaps=["some agents have yet to report their tasks to this master"] * bool(c.expected),
+        )
+
+    def entry(self, work: Work) -> Entry | None:
+        """Describe some work, or return None if the caller may not see it."""
+        is_open = self._may_view(work.unix_user, work.tasks[0] if work.tasks else None)
+        if not (is_open or self._is_public):
+            return None
+        amounts = {name: milli * work.waiting for name, milli in work.size.items()}
+        for task in work.tasks:
+            add(amounts, task.resources.plain.scalars)
+        end_s = max(map(_stop_s, work.tasks), default=math.inf)
+        entry = Entry(
+            state=work.state,
+            number=work.job.number if work.job else None,
+            user=work.user,
+            name=work.name if is_open else _public_name(work.name),
+            tasks=work.waiting or len(work.tasks),
+            resources=_amounts(amounts),
+            service=work.is_service,
+            end_time=end_s + self._offset_s if end_s < math.inf else None,
+            time_limit=work.limit_s,
+            start_time=work.job.start_s if work.job and work.state == "deferred" else None,
+            reason=(is_open and work.detail) or work.reason,
+            framework_id=work.framework_id if is_open else None,
+            job=work.job.job if work.job and is_open else None,
+        )
+        if work.queued is not None:
+            self._add_forecast(entry, work.queued, is_open)
+        return entry
+
+    def _may_view(self, framework_user: str, task: Task | None) -> bool:
+        user = task.extras.user if task and task.extras else ""
+        may = self._caller.may
+        return may(Action.VIEW_FRAMEWORKS, framework_user) and may(
+            Action.VIEW_TASKS, user or framework_user
+        )
+
+    def _add_forecast(self, entry: Entry, queued: Queued, is_open: bool) -> None:
+        reason = self._disclosure.text(queued.reason)
+        entry.reason = reason if is_open else without_quoted(reason)
+        if queued.start_s is not None and queued.start_s < math.inf:
+            entry.start_time = queued.start_s + self._offset_s
+            entry.start_is_certain = queued.is_certain
+        if queued.idle and self._now.monotonic_s - queued.idle_since_s >= LONG_IDLE_S:
+            awaited = list(map(self._awaited, queued.waits_for[:_MAX_AWAITED]))
+            if more := len(queued.waits_for) - len(awaited):
+                awaited.append(f"{more} more")
+            since_s = queued.idle_since_s + self._offset_s
+            entry.idle.CopyFrom(
+                Idle(resources=_amounts(queued.idle), since_time=since_s, waits_for=awaited)
+            )
+
+    def _awaited(self, tenant: Tenant) -> str:
+        framework = self._c.frameworks.get(tenant.framework_id)
+        if framework is None or (task := framework.tasks.get(tenant.task_id)) is None:
+            return "a task that has ended"
+        user = self._c.user_of(framework)
+        if self._may_view(effective_user(framework.info.user), task):
+            return f"task {task.task_id!r} of {user}" + " (no time limit)" * (
+                task.until_s == math.inf
+            )
+        return f"a task of {user if self._is_public else 'another user'}"
+
+    def _calendar(self) -> Iterator[Period]:
+        c, may, now_s = self._c, self._caller.may, self._now.wall_s
+        for each in c.calendar:
+            if each.end_s > now_s and (self._is_public or may(Action.VIEW_ROLES, each.role)):
+                yield Period(
+                    name=each.name,
+                    role=each.role,
+                    start_time=each.start_s,
+                    end_time=each.end_s,
+                    hosts=sorted(each.where.hosts),
+                    resources=_amounts(times(each.bundle, each.count).scalars),
+                )
+        if not (self._is_public or may(Action.GET_MAINTENANCE_SCHEDULES)):
+            return
+        hosts: defaultdict[tuple[float, float], set[str]] = defaultdict(set)
+        for agent in c.agents.values():
+            if agent.unavailability is not None:
+                hosts[maintenance_times(agent.unavailability)].add(agent.host.hostname)
+        for (start_s, end_s), names in hosts.items():
+            if end_s > now_s:
+                end = end_s if end_s < math.inf else None
+                yield Period(start_time=start_s, end_time=end, hosts=sorted(names))
+
+
+def _stop_s(task: Task) -> float:
+    return task.until_s - grace_after_limit_s(task.extras) if task.extras else math.inf
+
+
+def _public_name(name: str) -> str:
+    return match[0] if (match := _PUBLIC_NAME.match(name)) else HIDDEN
+
+
+def _amounts(scalars: Mapping[str, int]) -> dict[str, float]:
+    return {name: milli / MILLI for name, milli in scalars.items()}
