@@ -40,6 +40,7 @@ DEBUG_VARIABLE: Final = "MESOS_PY_DEBUG"
 # that runs a user's Python code in this process must not be listed.
 FREQUENT: Final = {
     "agents": "mesos_py.cli.commands.cluster.agents:command",
+    "queue": "mesos_py.cli.commands.cluster.queue:command",
     "explain": "mesos_py.cli.commands.cluster.explain:command",
     "frameworks": "mesos_py.cli.commands.cluster.frameworks:command",
     "job": "frameworks.jobs.cli.group:command",

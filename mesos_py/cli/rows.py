@@ -176,6 +176,10 @@ def role_row(role: types_pb2.Role) -> Json:
         "limit": _scalars(role.policy.limits),
         "need_limit": _scalars(role.policy.need_limits),
         "agents": list(role.policy.agents),
+        "user_limit": _scalars(role.policy.user_limits),
+        "user_jobs": role.policy.user_jobs if role.policy.HasField("user_jobs") else None,
+        "default_time_limit": role.policy.default_time_limit or None,
+        "max_time_limit": role.policy.max_time_limit or None,
         "past_usage": _past_usage(role.past_usage) if role.HasField("past_usage") else None,
     }
 

@@ -16,6 +16,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "teardown": "Remove a framework and kill all its tasks.",
     },
     "Inspection": {
+        "queue": "List running and waiting work, and what is free.",
         "tasks": "List active tasks, or all tasks with --all.",
         "top": "Show the CPU, memory, disk and network usage of containers.",
         "agents": "List agents and their resources.",

@@ -50,6 +50,11 @@ def _busy_world():
         mounts = ["volume:pages:/pages", "volume:models:/models:cache"]
         world.apply(service("wiki", image="i", volume=volumes, mounts=mounts, kill_mode="all"))
         world.run_for(3)
+    if FORMAT >= 8:
+        job = {"command": "run_s=1", "cpus": 0.1, "interactive": True}
+        controls = {"hold": True, "front": True, "start_at": world.now().wall_s + 3600}
+        world.request("POST", "/submissions", {"job": job, "job_name": "held", **controls})
+        world.run_for(1)
     return world
 
 

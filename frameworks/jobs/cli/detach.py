@@ -21,6 +21,7 @@ from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.protocol import Json
 from mesos_py.base.ids import check_role
 from mesos_py.cli.output import printable
+from mesos_py.cli.queue_options import QUEUE_OPTIONS
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.detach_options import DETACH_OPTIONS
 from mesos_py.cli.running.gang_options import topology_of
@@ -84,7 +85,9 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
     name = job["name"]
     with connect(master, _TIMEOUT_S) as client:
         after = [asdict(each) for each in targets.dependencies(client, options["after"])]
-        post = partial(_post, client, request, printable(spec.name).strip() or name, after)
+        controls = {key: options[key] for key in QUEUE_OPTIONS if options[key]}
+        controls |= {"after": after} if after else {}
+        post = partial(_post, client, request, printable(spec.name).strip() or name, controls)
         # Do a dry run first, so that a rejected job fails before a long upload.
         plan = post(dry_run=True)
         with uploaded(
@@ -114,22 +117,26 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
         _say(f"submission {change['number']}")
     if files.hint:
         _say(f"note: {files.hint}")
-    if plan["unplaced"] >= job["instances"] and not after:
+    if plan["unplaced"] >= job["instances"] and controls.keys() <= {"front"}:
         _say(_without_room(plan, options["time_limit_s"]))
     _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
 
 
-def _post(client: JobClient, request: Json, name: str, after: list[Json], *, dry_run: bool) -> Json:
+def _post(client: JobClient, request: Json, name: str, controls: Json, *, dry_run: bool) -> Json:
     """Queue the job through /submissions, or as a plain batch job if the master cannot do that."""
     job, body, warnings = request["job"], request | {"dry_run": dry_run}, []
-    own = {"job": job | {"name": name}, "job_name": job["name"], "after": after}
+    own = {"job": job | {"name": name}, "job_name": job["name"], "after": [], **controls}
     try:
         return dict(client.request("POST", "/submissions", body=body | own))
     except NotFound as error:
-        if after or not lacks_submissions(error):
+        if controls or not lacks_submissions(error):
             raise
+    except InvalidValue as error:
+        if error.field != "timeout":
+            raise
+        raise InvalidValue("--time-limit", error.value, error.reason) from None
     except TooLarge as error:
-        if after:
+        if controls:
             raise
         warnings.append(f"this job has no submission number or records per index: {error.message}")
     change = dict(client.request("POST", "/jobs", body=body | {"if_version": 0}))

@@ -12,7 +12,7 @@ from frameworks.jobs.cli.connection import complete_name, connect
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands as submission_commands
-from frameworks.jobs.cli.submissions import tables, targets
+from frameworks.jobs.cli.submissions import controls, tables, targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
@@ -38,6 +38,7 @@ if_version_option: Final = click.option(
         "Any job": "apply status logs start stop delete history exec signal",
         "Services": "endpoints scale restart promote rollback",
         "Submissions": "submit submissions wait cancel requeue",
+        "Queue": "hold release defer front extend",
         "Job files": "export import",
         "Volumes": "volumes forget-volume",
     },
@@ -57,7 +58,7 @@ def command() -> None:
     """
 
 
-for _each in (executing.command, *submission_commands.ALL):
+for _each in (executing.command, *submission_commands.ALL, *controls.ALL):
     command.add_command(_each)
 
 

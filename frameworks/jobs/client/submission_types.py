@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 from frameworks.jobs.protocol import field_of
 
@@ -49,6 +49,12 @@ class Record:
     message: str = ""
     # Whether a stopping index was cancelled. None in other states, and from release 0.4.0.
     cancelling: bool | None = None
+    # The time limit of a running index, if the limit has been extended.
+    timeout: float | None = None
+
+    def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
+        # An earlier release pickled fewer fields.
+        Record.__init__(self, **state[1])
 
 
 @dataclass(slots=True)
@@ -73,6 +79,12 @@ class Submission:
     after: Sequence[Dependency] = ()
     records: list[Record] = field(default_factory=list)
     counts: Mapping[State, int] = field(default_factory=dict)
+    # The Unix time before which no index starts.
+    start_at: float | None = None
+
+    def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
+        # An earlier release pickled fewer fields.
+        Submission.__init__(self, **state[1])
 
     @property
     def numbers(self) -> range:

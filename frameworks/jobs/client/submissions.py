@@ -17,8 +17,9 @@ from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, reque
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
 from frameworks.jobs.protocol import FieldWarning, Json
 from mesos_py.config import fields
-from mesos_py.errors import InvalidValue, NotFound, Unavailable, UnsupportedProtocol
+from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S
+from mesos_py.model.task_states import TASK_RUNNING
 
 # A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
 Indices: TypeAlias = Iterable[int] | int | str | None
@@ -45,6 +46,9 @@ class SubmissionCalls(DefinitionCalls):
         details: Mapping[str, str] | None = None,
         credential: bool = False,
         request_id: str | None = None,
+        hold: bool = False,
+        start_at: float | None = None,
+        front: bool = False,
     ) -> Receipt:
         """Queue a one-off batch job, and send the local files and secrets that it names.
 
@@ -57,11 +61,17 @@ class SubmissionCalls(DefinitionCalls):
             credential: Let the tasks use `JobClient.for_own_submission`.
             request_id: Up to 64 characters. If one of the caller's submissions has this ID, that
                 submission is returned and nothing is queued.
+            hold: Start nothing until `release` is called.
+            start_at: Start nothing before this Unix time.
+            front: Go before the owner's other waiting work of equal priority.
         """
         request = request_of(job, secret_env, secret_files, is_submission=True)
         body = request.body
         body["after"] = [asdict(_dependency(each)) for each in after]
         body |= {"details": dict(details or {}), "credential": credential}
+        # Omit the defaults, because a master of release 0.4.0 refuses these fields.
+        controls = {"hold": hold, "start_at": start_at, "front": front}
+        body |= {key: value for key, value in controls.items() if value}
         if request_id is not None:
             body["request_id"] = request_id
 
@@ -227,6 +237,41 @@ class SubmissionCalls(DefinitionCalls):
         """Run indices again, and return their count. `failed` selects only unsuccessful indices."""
         return self._act(number, "requeue", indices, failed=failed)
 
+    def hold(self, number: int) -> int:
+        """Keep a submission's waiting indices from starting, and return their count."""
+        return self._act(number, "hold", None)
+
+    def release(self, number: int) -> int:
+        """Remove a submission's hold and start time. Return the number of waiting indices."""
+        return self._act(number, "release", None)
+
+    def defer(self, number: int, start_at: float) -> int:
+        """Hold a submission's waiting indices until a Unix time, and return their count."""
+        return self._act(number, "defer", None, start_at=start_at)
+
+    def move_to_front(self, number: int) -> int:
+        """Put a submission's waiting indices first in its owner's queue. Return their count."""
+        return self._act(number, "front", None)
+
+    def extend(
+        self, number: int, seconds: float, *, index: int | None = None, force: bool = False
+    ) -> int:
+        """Add `seconds` to the time limit of a submission's running indices. Return their count.
+
+        With `force`, an operator overrides the role's maximum, booked starts and the calendar.
+        """
+        found = self.submission(number)
+        index = (number - found.number or None) if index is None else index
+        ids = {each.task_id for each in found.records if index in (None, each.index)}
+        listed = self._repeat(lambda: self._operator.tasks(search=found.job))
+        tasks = [
+            each for each in listed if each.task_id.value in ids and each.state == TASK_RUNNING
+        ]
+        if not tasks:
+            raise Conflict(f"submission {number} has no running task to extend")
+        self._repeat(lambda: self._operator.extend_tasks(tasks, seconds, force=force))
+        return len(tasks)
+
     def signal(self, number: int, signal: str | int, indices: Indices = None) -> int:
         """Send a signal to a submission's running tasks. Return the number of indices affected."""
         return self._act(number, "signal", indices, signal=signal)
@@ -264,6 +309,8 @@ class SubmissionCalls(DefinitionCalls):
         except (NotFound, InvalidValue) as error:
             if lacks_submissions(error):
                 text = "this master is too old for submissions; upgrade it to 0.4.0 or later"
+                if path.endswith((":hold", ":release", ":defer", ":front")):
+                    text = "this master is too old for queue controls; upgrade it to 0.5.0 or later"
                 raise UnsupportedProtocol(text) from None
             raise
 

@@ -117,6 +117,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         if status.state == states.TASK_RUNNING and not attempt.ran:
             attempt.ran, attempt.deadline_s = True, runs.deadline_s(s, job, attempt)
             attempt.deadline_s = attempt.deadline_s and attempt.deadline_s + status.extra_seconds
+        if attempt.ran and status.extended_limit_seconds > attempt.extended_s:
+            runs.extend(s, job, attempt, status.extended_limit_seconds)
         attempt.dying |= status.state == states.TASK_KILLING
         if status.HasField("healthy"):
             attempt.healthy = status.healthy

@@ -25,7 +25,7 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import SWEEP_S, State
 from frameworks.jobs.core.state.store import Write
-from frameworks.jobs.core.submissions import admission, conditions, endings
+from frameworks.jobs.core.submissions import admission, conditions, endings, holds
 from frameworks.jobs.core.templates import inputs, refreshes
 from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
@@ -237,6 +237,7 @@ class JobScheduler:
             inputs.publish(s, job)
             inputs.supply(s, job)
             conditions.withhold(s, job)
+            holds.withhold(s, job)
             admission.withhold(s, job)
             claims.place(s, job)
             refreshes.send(s, job)

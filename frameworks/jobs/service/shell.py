@@ -8,6 +8,7 @@ import pwd
 from collections.abc import Callable, Iterable
 
 from frameworks.jobs.core import api
+from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.marathon.api import adapter, calls
 from frameworks.jobs.service.polls import LongPolls, poll_key, response_for
@@ -62,6 +63,7 @@ class Shell:
             self._policy.authorizer = parse_acls(message.acls, "the master")
             self._acl_changes += 1
         self._core.follow_registry(message)
+        rights.set_time_limits(self._core.state, message.time_limits)
         for stream in message.streams:
             if events := stream.events:
                 self._core.receive(stream.id, scheduler_pb2.Events.FromString(events).events)

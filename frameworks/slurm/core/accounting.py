@@ -26,7 +26,7 @@ def _exit_code(job: Job) -> str:
 
 
 def _limit_minutes(job: Job) -> object:
-    return int(-(-job.submission.timeout // 60)) if job.submission.timeout else "UNLIMITED"
+    return int(-(-job.limit_s // 60)) if job.limit_s else "UNLIMITED"
 
 
 def _only_for_jobs(column: Column) -> Column:
@@ -50,7 +50,7 @@ _OF_JOBS = (
     Column("Partition", 10, lambda j: j.partition),
     Column("QOS", 10, lambda _: "normal"),
     Column("Reason", 22, lambda j: j.full_reason),
-    Column("Timelimit", 10, lambda j: duration_text(j.submission.timeout)),
+    Column("Timelimit", 10, lambda j: duration_text(j.limit_s)),
     Column("TimelimitRaw", 12, _limit_minutes),
     Column("Comment", 14, lambda j: j.detail("comment")),
     Column("SystemComment", 14, lambda j: j.record.message),

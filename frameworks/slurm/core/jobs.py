@@ -57,6 +57,8 @@ _WAITS = {
     "limit": "JobArrayTaskLimit",
     "backoff": "BeginTime",
     "held": "JobHeldUser",
+    "hold": "JobHeldUser",
+    "deferred": "BeginTime",
 }
 # Use only reasons that the PSI/J client library knows. An unknown reason makes PSI/J stop polling
 # all jobs.
@@ -148,13 +150,17 @@ class Job:
         return 0 if start_s is None else max(0, int((self.record.end_time or self.now_s) - start_s))
 
     @property
+    def limit_s(self) -> float | None:
+        return self.record.timeout or self.submission.timeout
+
+    @property
     def left_s(self) -> float | None:
-        limit_s = self.submission.timeout
+        limit_s = self.limit_s
         return None if limit_s is None else max(0, limit_s - self.elapsed_s)
 
     @property
     def expected_end_s(self) -> float | None:
-        start_s, limit_s = self.start_s, self.submission.timeout
+        start_s, limit_s = self.start_s, self.limit_s
         return self.record.end_time or (start_s + limit_s if start_s and limit_s else None)
 
     @property

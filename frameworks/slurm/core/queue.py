@@ -77,8 +77,8 @@ FIELDS = (
         "l",
         "TimeLimit",
         "TIME_LIMIT",
-        lambda j: _short(j.submission.timeout),
-        lambda j: j.submission.timeout or _NEVER,
+        lambda j: _short(j.limit_s),
+        lambda j: j.limit_s or _NEVER,
     ),
     Field(
         "L",
@@ -138,7 +138,7 @@ def describe(job: Job, uid: int | None) -> list[str]:
         f"Dependency={_dependency(job)}",
         f"Requeue={job.detail('requeue', '1')} Restarts={job.record.restarts} BatchFlag=1 "
         f"ExitCode={code}:{signal}",
-        f"RunTime={duration_text(job.elapsed_s)} TimeLimit={duration_text(submission.timeout)}",
+        f"RunTime={duration_text(job.elapsed_s)} TimeLimit={duration_text(job.limit_s)}",
         f"SubmitTime={date_text(submission.submit_time)}",
         f"StartTime={date_text(job.start_s)} EndTime={date_text(job.expected_end_s)}",
         f"Partition={job.partition}",

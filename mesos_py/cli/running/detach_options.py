@@ -8,12 +8,14 @@ from typing import Any, Final, TypeVar
 import click
 
 from mesos_py.cli.after_option import after_option
+from mesos_py.cli.queue_options import QUEUE_OPTIONS, queue_options
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
-DETACH_OPTIONS: Final = ("after", "max_failures", "preemption_signal")
+DETACH_OPTIONS: Final = ("after", "max_failures", "preemption_signal", *QUEUE_OPTIONS)
 _OPTIONS: Final = (
     after_option("With --detach, start"),
+    queue_options("With --detach, start"),
     click.option(
         "--max-failures",
         type=click.IntRange(1),
@@ -38,5 +40,5 @@ def detach_options(command: _Command) -> _Command:
 def refuse_detach_options(options: Mapping[str, Any]) -> None:
     """Raise UsageError if a run without --detach has an option that requires --detach."""
     for key in DETACH_OPTIONS:
-        if options.get(key) not in (None, ()):
+        if options.get(key) not in (None, (), False):
             raise click.UsageError(f"--{key.replace('_', '-')} requires --detach")

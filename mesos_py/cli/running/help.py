@@ -9,7 +9,8 @@ SECTIONS: Final = {
     "Resources": "--cpus --mem --disk --gpus --resource --ports --rlimit",
     "Files and secrets": "--upload --upload-exclude --uri --secret-env --secret-file",
     "Input and output": "--interactive --tty --prefix --pipe --quiet",
-    "Running in the background": "--detach --after --max-failures --preemption-signal",
+    "Running in the background": "--detach --after --hold --start-at --front "
+    "--max-failures --preemption-signal",
     "Retries and time": (
         "--retry --retry-delay --time-limit --time-limit-notice --timeout --kill-signal "
         "--kill-mode --kill-grace --rerun --failover-timeout"

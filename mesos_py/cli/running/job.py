@@ -136,6 +136,11 @@ class Spec:
         return None if self.time_limit_s is None else self.time_limit_s + self.grace_s
 
     @property
+    def is_interactive(self) -> bool:
+        """Whether the task reads the user's input or has a terminal."""
+        return self.stdin or (self.container is not None and self.container.HasField("tty_info"))
+
+    @property
     def is_session(self) -> bool:
         """Whether the run is interactive, with the task's terminal connected to the user's."""
         return self.stdin and self.container is not None and self.container.HasField("tty_info")
@@ -337,6 +342,11 @@ class Job:
             return self.spec.name
         return f"{self.spec.name}.{instance.index}"
 
+    def set_time_limit(self, limit_s: float) -> None:
+        """Set the time limit of the attempts that have not been launched."""
+        self.spec = replace(self.spec, time_limit_s=limit_s)
+        self.maintenance = MaintenanceNotes(self.spec.hard_limit_s)
+
     def wants(self) -> list[tuple[str, Resources, int]]:
         """Return the queued instances as (name, resources, count), for `state_waiting`."""
         count = len(self._queue)
@@ -356,6 +366,7 @@ class Job:
             max_task_s=spec.hard_limit_s,
             priority=spec.priority,
             preemptible=spec.preemptible,
+            interactive=spec.is_interactive,
         )
         if not groups or not (avoid or any(groups)):
             return [need]
@@ -655,7 +666,8 @@ class Job:
     def _describe_status(self, status: TaskStatus) -> str:
         if is_overdue(status) and self.spec.time_limit_s is not None:
             remark = "".join(status.message.partition("; ")[1:])
-            return f"killed at its --time-limit of {duration_text(self.spec.time_limit_s)}{remark}"
+            limit_s = status.extended_limit_seconds or self.spec.time_limit_s
+            return f"killed at its --time-limit of {duration_text(limit_s)}{remark}"
         parts = [short_name(status.state)]
         if is_maintenance(status) and status.source != TaskStatus.SOURCE_MASTER:
             parts.append("its agent was drained or stopped")

@@ -31,6 +31,7 @@ from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.image_runtimes import required_runtime
 from mesos_py.model.stopping import grace_warning
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
+from mesos_py.model.time_limits import decode_limits
 from mesos_py.output.copies import Copies
 from mesos_py.output.multiplexer import Multiplexer
 from mesos_py.output.relay import Relay
@@ -221,6 +222,7 @@ class Runner:
                 match event.type:
                     case Event.SUBSCRIBED:
                         self._check_grace(event.subscribed)
+                        self._apply_time_limits(event.subscribed)
                         self._start_watchdog()
                         live = [(each.task_id, each.agent_id) for each in self._job.live]
                         self._client.reconcile_tasks(live, until_answered=True)
@@ -252,6 +254,24 @@ class Runner:
             if text and text != self._grace_warning:
                 self._info(f"warning: {text}")
             self._grace_warning = text
+
+    def _apply_time_limits(self, subscribed: Event.Subscribed) -> None:
+        """Adopt the role's default time limit, and refuse a limit above the role's maximum."""
+        job = self._job
+        # A run has one role. After a reconnection, new limits must not end tasks that run.
+        limits = decode_limits(subscribed.time_limits, next(iter(subscribed.time_limits), ""))
+        if limits is None or job.live:
+            return
+        limit_s = job.spec.time_limit_s or limits.default_with(job.spec.grace_s)
+        try:
+            limits.check("--time-limit", limit_s, job.spec.grace_s)
+        except InvalidValue as error:
+            self._fail(error.message, Exit.USAGE)
+            return
+        if job.spec.time_limit_s is None:
+            self._info(f"time limit: {duration_text(limit_s)}, the default of role {limits.role!r}")
+            job.set_time_limit(limit_s)
+            self._update_demand()
 
     def _start_watchdog(self) -> None:
         if self._watchdog is None and os.name == "posix":

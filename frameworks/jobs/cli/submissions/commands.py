@@ -16,6 +16,7 @@ from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.after_option import after_option
 from mesos_py.cli.options import DURATION
+from mesos_py.cli.queue_options import queue_options
 from mesos_py.errors import InvalidValue, Unavailable
 
 _numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
@@ -32,6 +33,7 @@ _index_option: Final = click.option(
 @click.command()
 @click.argument("file", type=click.Path(readable=False, allow_dash=True))
 @after_option()
+@queue_options()
 @click.option(
     "--request-id",
     metavar="ID",
@@ -39,7 +41,9 @@ _index_option: Final = click.option(
 )
 @wait_options("the submission ends, and exit with its result")
 @with_session
-def submit(session: Session, file: str, after: tuple[str, ...], request_id: str | None) -> int:
+def submit(
+    session: Session, file: str, after: tuple[str, ...], request_id: str | None, **controls: Any
+) -> int:
     """Queue a one-off batch job, and print its number.
 
     \b
@@ -55,7 +59,7 @@ def submit(session: Session, file: str, after: tuple[str, ...], request_id: str 
     parents = targets.dependencies(client, after)
     request_id = secrets.token_hex(8) if request_id is None else request_id
     try:
-        receipt = client.submit(file, after=parents, request_id=request_id)
+        receipt = client.submit(file, after=parents, request_id=request_id, **controls)
     except (Unavailable, KeyboardInterrupt):
         display.say(f"to try again without submitting twice, pass --request-id {request_id}")
         raise

@@ -83,6 +83,7 @@ def require_launch(s: State, caller: Caller, version: Version) -> None:
     except Forbidden:
         caller.denied("job_apply", version.spec.name, "its owner may not launch it")
         raise
+    rights.check_timeout(s, version)
     volumes.check(s, version)
 
 

@@ -12,6 +12,7 @@ from frameworks.jobs.core.api import (
     dry_run,
     endpoints,
     proposals,
+    queue,
     starting,
     submissions,
     views,
@@ -80,6 +81,8 @@ def handle(
     if (method, path) == ("POST", "/jobs"):
         given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user")
         return _apply(scheduler, caller, given)
+    if (method, path) == ("GET", "/queue") and caller is UNRESTRICTED:
+        return queue.listing(s)
     if (method, path) == ("GET", "/volumes"):
         return volumes.listing(s, caller)
     if (method, path) == ("POST", "/volumes:forget"):

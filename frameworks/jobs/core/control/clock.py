@@ -59,7 +59,7 @@ def limit_stored_times(s: State) -> None:
     for job in s.jobs.values():
         for attempt in job.attempts.values():
             spec = job.versions.get(attempt.version, job.current).spec
-            end_s = latest_s + (spec.timeout_s or 0)
+            end_s = latest_s + (attempt.extended_s or spec.timeout_s or 0)
             # A task on borrowed CPUs rightly has a later deadline.
             extra_s = (
                 (spec.hard_limit_s or 0) * (BORROWER_SLOWDOWN - 1) * is_short(spec.hard_limit_s)

@@ -1,17 +1,21 @@
-"""Check the permissions needed to launch a version."""
+"""Check the permissions and the time limit needed to launch a version."""
 
 from __future__ import annotations
 
+import copy
+from collections.abc import Mapping
 from typing import Final
 
 from frameworks.jobs.core.control.tasks import template_of
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
-from mesos_py.errors import Forbidden
+from mesos_py.errors import Forbidden, InvalidValue
+from mesos_py.model.time_limits import decode_limits
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import authorize_task
 from mesos_py.security.authorization.volumes import authorize_declared_volume
 from mesos_py.security.caller import Caller
+from mesos_py.v1.types_pb2 import TimeLimits
 
 _RECHECK_S: Final = 5.0
 
@@ -33,6 +37,23 @@ def require_launch(caller: Caller, version: Version) -> None:
     authorize_task(caller, template_of(version), version.user)
 
 
+def check_timeout(s: State, version: Version) -> None:
+    """Raise InvalidValue if a version's `timeout` is above the maximum of its role."""
+    if version.spec.timeout_s and (limits := decode_limits(s.time_limits, version.role)):
+        limits.check("timeout", version.spec.timeout_s, version.spec.kill_grace_s)
+
+
+def set_time_limits(s: State, limits: Mapping[str, TimeLimits]) -> None:
+    """Adopt the roles' time limits, and check the jobs again if the limits have changed."""
+    if dict(limits) != s.time_limits:
+        s.time_limits = copy.deepcopy(dict(limits))
+        for job in s.jobs.values():
+            for version in job.versions.values():
+                version.checked_by = None
+            if job.wants:
+                s.wake(job)
+
+
 def _require_volumes(caller: Caller, role: str) -> None:
     try:
         authorize_declared_volume(caller, role)
@@ -52,7 +73,8 @@ def may_launch(s: State, job: Job, version: Version) -> bool:
         version.checked_by, version.denial = s.policy.authorizer, ""
         try:
             require_launch(s.owner_of(version), version)
-        except Forbidden as error:
+            check_timeout(s, version)
+        except (Forbidden, InvalidValue) as error:
             version.denial = error.message
     if version.denial:
         s.wake(job, s.now_s + _RECHECK_S)

@@ -172,6 +172,16 @@ def deadline_s(s: State, job: Job, attempt: Attempt) -> float | None:
     return None if timeout_s is None else s.now.wall_s + timeout_s
 
 
+def extend(s: State, job: Job, attempt: Attempt, limit_s: float) -> None:
+    """Postpone a running attempt's deadline, because its agent reports a longer time limit."""
+    old_s = attempt.extended_s or job.versions.get(attempt.version, job.current).spec.timeout_s
+    if attempt.deadline_s and old_s:
+        attempt.deadline_s += limit_s - old_s
+    attempt.extended_s = limit_s
+    s.save(job, attempt)
+    s.wake(job)
+
+
 def _kill_overdue(s: State, job: Job) -> None:
     """Kill attempts that exceed their `timeout`, which older agents do not enforce."""
     for each in job.attempts.values():

@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, groupby, islice
 from operator import attrgetter
@@ -73,6 +73,8 @@ def precedence(job: Job) -> tuple[int, bool, float, int, str]:
 
 def _queued_s(job: Job) -> float | None:
     """Return the time that orders a batch job among its owner's waiting jobs."""
+    if job.submission is not None and job.submission.front_s:
+        return -job.submission.front_s
     runs = [want.run for want in job.wants if want.run] or job.active_runs
     return (runs[0].queued_s or runs[0].start_s) if runs else None
 
@@ -129,8 +131,8 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
 
     Only the first few jobs in a queue (the front) try to launch. The other jobs are the backlog.
     The master sets resources aside for an owner's oldest `Need` first, but only the front can use
-    those resources. The backlog's `Need` is therefore renamed whenever the front changes, which
-    makes it newer than the `Need`s of the front.
+    those resources. The backlog's `Need` is therefore ordered behind the front. It is also renamed
+    whenever the front changes, so that it does not keep a booking that the new front needs.
     """
     lines, committing = s.shape_lines, {each.job for each in link.commits}
     # While the first jobs of a queue are launching, `waiting` has no entry for the queue. Keep
@@ -147,8 +149,15 @@ def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) ->
             framework.backlogs[line] = need
     for line, need in framework.backlogs.items():
         if count := lines.backlog(line):
-            digest = zlib.crc32(" ".join(j.id for j in lines.front(line) if j.wants).encode())
-            yield replace(need, name=f"queued submissions {digest:08x}", count=count)
+            # Add a millisecond, because several submissions can have the same time.
+            queued_s = max(need.queued_s or 0, _queued_s(lines.first_of_backlog(line)) or 0) + 1e-3
+            yield replace(need, name=backlog_name(s, line), count=count, queued_s=queued_s)
+
+
+def backlog_name(s: State, line: Hashable) -> str:
+    """Return the name of the `Need` for the backlog of a queue of similar submissions."""
+    digest = zlib.crc32(" ".join(j.id for j in s.shape_lines.front(line) if j.wants).encode())
+    return f"queued submissions {digest:08x}"
 
 
 def _need_of(job: Job, version: Version, count: int = 1) -> Need:

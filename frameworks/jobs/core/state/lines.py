@@ -14,7 +14,7 @@ class Place(NamedTuple):
     """A job's queue entry: the queue's key, the job's sort key, and its number of waiting tasks."""
 
     line: Hashable
-    order: tuple[int, int]
+    order: tuple[float, ...]
     tasks: int
 
 
@@ -69,6 +69,10 @@ class Lines:
     def front(self, line: Hashable) -> list[Job]:
         """Return the first `width` jobs of a queue."""
         return self._lines.get(line, [])[: self.width]
+
+    def first_of_backlog(self, line: Hashable) -> Job:
+        """Return the job that enters the front next, or the last job if all are in the front."""
+        return self._lines[line][: self.width + 1][-1]
 
     def backlog(self, line: Hashable) -> int:
         """Return the number of waiting tasks in a queue, excluding the first `width` jobs."""

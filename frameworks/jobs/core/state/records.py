@@ -224,6 +224,8 @@ class Attempt:
     # The failure message and cause that were set through the submission's "note" action.
     note: str = field(default="", metadata=FORMAT_5)
     note_cause: str = field(default="", metadata={"format": 6})
+    # The time limit that replaces the job's `timeout` after an extension, or 0.
+    extended_s: float = field(default=0.0, metadata={"format": 8})
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
     # Whether the task is a lost member of a gang that could not run again without its agent.

@@ -22,6 +22,7 @@ from mesos_py.base.timers import Timers
 from mesos_py.errors import shortened
 from mesos_py.resources import ranges
 from mesos_py.security.caller import Caller, Login, Policy
+from mesos_py.v1.types_pb2 import TimeLimits
 
 MAX_EVENTS: Final = 20
 MAX_MESSAGE: Final = 400
@@ -44,7 +45,8 @@ def _turn_after_restart(job: Job) -> tuple[float, ...]:
         return 2, max(run.end_s or 0.0 for run in job.runs.values())
     if job.submission is None or job.attempts:
         return (0,)
-    return 1, -job.current.document.get("priority", 0), job.submission.number
+    given = job.current.document
+    return 1, *job.submission.order(given.get("priority", 0), given.get("interactive", False))
 
 
 def _keeps_uploads(job: Job, version: Version) -> bool:
@@ -78,6 +80,7 @@ class State:
             those templates.
         gated: The services and system jobs whose updates wait for the jobs in `after`.
         boosted: The batch jobs that have inherited the `Rank` of a job in `gated`.
+        time_limits: The time limits that role policies set, by role.
         round: The number of completed scheduling rounds, whose writes are all durable.
         clock_set_s: The monotonic time of the last clock reading before the wall clock last jumped.
         resumed: Whether the scheduler started with stored jobs.
@@ -109,6 +112,7 @@ class State:
         self.gated: list[Job] = []
         self.boosted: list[Job] = []
         self.round = 0
+        self.time_limits: dict[str, TimeLimits] = {}
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)
         self.clock_set_s = now.monotonic_s

@@ -14,7 +14,7 @@ from frameworks.jobs.core.state.submission import Submission
 from mesos_py.builders.containers import is_cache
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 7
+FORMAT: Final = 8
 # Records are written in the oldest storage format that can represent them, so that release 0.3.0
 # can read them until a job uses a newer feature. Each new dataclass field declares its format in
 # its `metadata`.
@@ -26,6 +26,7 @@ _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("backoff", "volume.size", "health.follow_redirects"), 5),
     **dict.fromkeys(("rerun", "preemption_signal"), 5),
     "kill_mode": 7,
+    "interactive": 8,
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
@@ -91,7 +92,7 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
-    # Older formats need no conversion, because formats 2 to 7 only added fields.
+    # Older formats need no conversion, because formats 2 to 8 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)

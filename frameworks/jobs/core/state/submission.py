@@ -79,6 +79,11 @@ class Submission:
     end_s: float | None = None
     state: str = ""
     message: str = ""
+    # Whether no task may start until a release, the time before which no task starts, and when the
+    # submission was moved to the front of its owner's queue.
+    is_held: bool = field(default=False, metadata={"format": 8})
+    start_at_s: float = field(default=0.0, metadata={"format": 8})
+    front_s: float = field(default=0.0, metadata={"format": 8})
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)
@@ -89,6 +94,10 @@ class Submission:
     def payer(self) -> str:
         """The owner or Unix user whose storage limit the submission counts against."""
         return payer_of(self.owner, self.user)
+
+    def order(self, priority: int, is_interactive: bool) -> tuple[float, ...]:
+        """Return the sort key among the owner's waiting submissions."""
+        return -priority, not is_interactive, -self.front_s, self.number
 
     def restarts(self, index: int) -> int:
         """Return how many attempts at an index have run and ended."""

@@ -31,7 +31,7 @@ def withhold(s: State, job: Job) -> None:
             s.shape_lines.leave(job)
             s.framework_lines.leave(job)
         return
-    order = -job.spec.priority, job.submission.number
+    order = job.submission.order(job.spec.priority, job.spec.interactive)
     if not s.shape_lines.enter(job, Place(_shape(job, want), order, len(want))):
         s.framework_lines.leave(job)
     elif s.framework_lines.enter(job, Place(want.version.account, order, 0)):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from mesos_py.cli import completers, output
+from mesos_py.cli import completers, output, queue_text
 from mesos_py.cli.names import tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
@@ -19,21 +20,28 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
 
+_NUMBER: Final = re.compile(r"([1-9][0-9]{0,11})(?:_[0-9]+)?")
+_MAX_ANSWERS: Final = 5
+
 
 @click.command(short_help=SUMMARIES["explain"])
 @click.argument(
-    "subject", metavar="[FRAMEWORK|TASK]", required=False, shell_complete=completers.either
+    "subject", metavar="[NUMBER|FRAMEWORK|TASK]", required=False, shell_complete=completers.either
 )
 @click.option("--role", help="Explain this role's usage, rank and pending requests instead.")
+@click.option(
+    "-v", "--verbose", is_flag=True, help="For queued work, also show the allocator's tables."
+)
 @json_option
 @with_master
 def command(
-    client: OperatorClient, *, subject: str | None, role: str | None, as_json: bool
+    client: OperatorClient, *, subject: str | None, role: str | None, verbose: bool, as_json: bool
 ) -> None:
     """Explain why a framework, task or role is waiting.
 
     \b
     Examples:
+      mesos-py explain 41               # a submission
       mesos-py explain train            # a task or framework
       mesos-py explain --role research  # a role
 
@@ -53,7 +61,12 @@ def command(
             raise click.BadParameter("must not be empty", param_hint="--role")
         _print_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
-    listed = [rows.explain_row(each) for each in _fetch_explanations(client, subject)]
+    queue = queue_text.fetch(client) if subject else None
+    positions = _find_in_queue(client, queue["entries"], subject) if queue and subject else []
+    entries = [queue["entries"][each] for each in positions] if queue else []
+    answer = [line for each in positions if queue for line in queue_text.answer(queue, each)]
+    found = _explain_entries(client, entries, subject)
+    listed = [rows.explain_row(each) | ({"answer": answer} if answer else {}) for each in found]
     if not listed:
         _warn_of_suspect_registry(client)
     if as_json:
@@ -62,8 +75,60 @@ def command(
         click.echo("no framework is connected", err=True)
     else:
         now = time.time()
+        for line in answer:
+            click.echo(line)
         for row in listed:
-            _print_framework(row, now)
+            if entries and not verbose and subject != row["framework_id"]:
+                _print_findings(_further_findings(row, entries[0]))
+            else:
+                _print_framework(row, now)
+
+
+def _find_in_queue(client: OperatorClient, entries: Sequence[Row], subject: str) -> list[int]:
+    """Return the positions of the entries that `subject` names, with waiting work first."""
+
+    def matching(key: str, value: object) -> list[int]:
+        return [position for position, each in enumerate(entries) if each[key] == value]
+
+    found = matching("job", subject)
+    if not found and (match := _NUMBER.fullmatch(subject)):
+        found = matching("number", int(match[1]))
+        if not found and (submission := _submission(client, match[1])):
+            found = matching("number", submission["number"])
+    if not found:
+        named = matching("name", subject) + matching("framework_id", subject)
+        found = [each for each in named if entries[each]["framework_id"] is not None]
+    return sorted(found, key=lambda each: entries[each]["state"] == "running")[:_MAX_ANSWERS]
+
+
+def _submission(client: OperatorClient, number: str) -> Row | None:
+    from mesos_py.model.job_requests import content_of, make_request
+
+    request = make_request("GET", "/submissions", {"number": number, "records": "false"})
+    try:
+        return next(iter(content_of(client.call_jobs(request))["submissions"]), None)
+    except MesosPyError:
+        # Ignore the error, because the number may be the ID of a task.
+        return None
+
+
+def _explain_entries(
+    client: OperatorClient, entries: Sequence[Row], subject: str | None
+) -> Sequence[Response.Explain.Framework]:
+    """Fetch the details of `subject`, which has these entries in the queue."""
+    from mesos_py.v1.operator_pb2 import Response
+
+    job = entries[0]["job"] if entries and entries[0]["framework_id"] != subject else None
+    try:
+        return _fetch_explanations(client, job or subject)
+    except NotFound:
+        if entries:
+            return [Response.Explain.Framework(name=entries[0]["name"])]
+        match = _NUMBER.fullmatch(subject or "")
+        if match is None or (ended := _submission(client, match[1])) is None:
+            raise
+    text = f"its state is {ended['state']}; see `mesos-py job status {subject}`"
+    return [Response.Explain.Framework(name=f"submission {ended['number']}", findings=[text])]
 
 
 def _warn_of_suspect_registry(client: OperatorClient) -> None:
@@ -145,11 +210,28 @@ def _print_role(row: Row, as_json: bool) -> None:
         _print_table("allocation order", row["standings"], _ORDER_COLUMNS)
 
 
+def _further_findings(row: Row, entry: Row) -> list[str]:
+    """Omit the findings that repeat the first line, or that concern the owner's other jobs."""
+    names = {repr(each["name"]) for each in row["requests"]} if entry["job"] else set()
+    said = entry["reason"] if entry["start_time"] is None else ""
+    return [
+        each
+        for each in row["findings"]
+        if not (said and each.endswith(said))
+        and min(filter(each.__contains__, names), key=each.index, default=None)
+        in (None, repr(entry["job"]))
+    ]
+
+
+def _print_findings(findings: Sequence[str]) -> None:
+    for finding in findings:
+        click.echo(output.printable(f"  * {finding}"))
+
+
 def _print_framework(row: Row, now: float) -> None:
     suffix = f" ({row['framework_id']})" if row["framework_id"] else ""
-    click.secho(f"{row['name']}{suffix}", bold=True)
-    for finding in row["findings"]:
-        click.echo(f"  * {finding}")
+    click.secho(output.printable(f"{row['name']}{suffix}"), bold=True)
+    _print_findings(row["findings"])
     if row["standings"]:
         click.echo("")
         _print_table("allocation order", row["standings"], _ORDER_COLUMNS)

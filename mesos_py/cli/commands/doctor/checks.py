@@ -106,6 +106,8 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
         yield Finding("reachability", "cluster", PROBLEM, f"several leaders: {names}", fix)
     yield Finding("clock", HERE, *_clock(Offset(0, 0), leader.probe.clock))
     yield Finding("version", HERE, *_version(own_version, leader.version))
+    fix = "Ask the owners to end these tasks, or use `mesos-py job hold` on the waiting work."
+    yield from (Finding("queue", "cluster", WARNING, each, fix) for each in cluster.idle_bookings)
     yield from zookeeper.check(cluster, now_s)
     for master in cluster.masters:
         for check, verdict in _master(master, leader, now_s):

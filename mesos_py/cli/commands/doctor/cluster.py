@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesos_py.base.address import Address, MasterAddress
+from mesos_py.cli import queue_text
 from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Master, Probe, Unknown
 from mesos_py.cli.commands.doctor.probe import DENIED, Prober
 from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
@@ -75,6 +76,11 @@ class Survey:
                 # The leader denied access to its metrics, so skip the agents' metrics. Each agent
                 # would also deny access, and write an audit log entry.
                 self._prober.may_read_metrics = False
+            try:
+                if (queue := queue_text.fetch(client)) is not None:
+                    found.idle_bookings = queue_text.idle_bookings(queue)
+            except MesosPyError as error:
+                found.gaps.append(Unknown(f"the leader did not list its queue: {error.message}"))
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
         return found

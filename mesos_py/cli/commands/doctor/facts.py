@@ -110,6 +110,8 @@ class Cluster:
     gaps: list[Unknown] = field(default_factory=list)
     # The ZooKeeper servers as this host sees them, if --master is a ZooKeeper URL.
     members: Sequence[Member] = ()
+    # Descriptions of the waiting work for which resources have been kept idle for long.
+    idle_bookings: Sequence[str] = ()
 
 
 @dataclass(frozen=True)

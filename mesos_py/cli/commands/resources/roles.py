@@ -12,6 +12,7 @@ from click.core import ParameterSource
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.cli import completers, output
 from mesos_py.cli.options import (
+    DURATION,
     json_option,
     master_option,
     naming_the_default,
@@ -23,7 +24,7 @@ from mesos_py.cli.output import Column, Row
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.help_sections import SectionedCommand
-from mesos_py.config.types import duration_s
+from mesos_py.config.types import duration_s, duration_text
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.resources.names import STANDARD, likely_meant
 
@@ -35,7 +36,9 @@ _QUANTITY_FIELDS: Final = {
     "guarantee": "guarantees",
     "limit": "limits",
     "need_limit": "need_limits",
+    "user_limit": "user_limits",
 }
+_TIME_FIELDS: Final = ("default_time_limit", "max_time_limit")
 
 
 @click.group(short_help=SUMMARIES["roles"], invoke_without_command=True)
@@ -70,6 +73,8 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
     with open_master(master, timeout_s) as client, naming_the_default(master):
         listed = [rows.role_row(each) for each in client.roles()]
     shown = columns()
+    if any(map(_work_limits, listed)):
+        shown.append(Column("WORK-LIMITS", lambda row: ", ".join(_work_limits(row))))
     if any(row["past_usage"] for row in listed):
         shown.append(
             Column("PAST-USAGE", lambda row: output.amounts(row["past_usage"]["resources"]))
@@ -92,6 +97,14 @@ def columns() -> list[Column]:
     ]
 
 
+def _work_limits(row: Row) -> list[str]:
+    """Describe the time limits and the caps per user that a role itself sets."""
+    texts = {name: row[name] and duration_text(row[name]) for name in _TIME_FIELDS}
+    texts["user_limit"] = output.amounts(row["user_limit"])
+    texts["user_jobs"] = output.amount(row["user_jobs"])
+    return [f"{name.replace('_', ' ')} {text}" for name, text in texts.items() if text]
+
+
 def _percent(fraction: float | None) -> str:
     return "" if fraction is None else f"{fraction * 100:.1f}%"
 
@@ -104,8 +117,10 @@ def _percent(fraction: float | None) -> str:
     cls=SectionedCommand,
     sections={
         "Settings": "--weight --guarantee --limit --agents --priority --need-limit",
+        "Inherited limits": "--default-time-limit --max-time-limit --user-limit --user-jobs",
         "Resetting": (
-            "--no-weight --no-guarantee --no-limit --no-agents --no-priority --no-need-limit"
+            "--no-weight --no-guarantee --no-limit --no-agents --no-priority --no-need-limit "
+            "--no-default-time-limit --no-max-time-limit --no-user-limit --no-user-jobs"
         ),
     },
     short_help="Update a role's policy.",
@@ -141,6 +156,23 @@ def _percent(fraction: float | None) -> str:
     help="Agents (host names or ids) dedicated to the role and its descendants.",
 )
 @click.option(
+    "--default-time-limit",
+    type=DURATION,
+    help="Time limit of batch work that sets none.  [default: the maximum]",
+)
+@click.option("--max-time-limit", type=DURATION, help="Longest time limit of batch work.")
+@click.option("--user-limit", metavar="AMOUNTS", help="Maximum resources of one user.")
+@click.option(
+    "--user-jobs",
+    type=int,
+    metavar="N",
+    help="Maximum running batch tasks of one user. A gang counts as one.",
+)
+@click.option("--no-default-time-limit", is_flag=True, help="Remove the default time limit.")
+@click.option("--no-max-time-limit", is_flag=True, help="Remove the maximum time limit.")
+@click.option("--no-user-limit", is_flag=True, help="Remove the cap on each user's resources.")
+@click.option("--no-user-jobs", is_flag=True, help="Remove the cap on each user's tasks.")
+@click.option(
     "--no-weight", is_flag=True, help="Reset the weight to the master's --weights value, or 1."
 )
 @click.option("--no-priority", is_flag=True, help="Reset the priority to 0.")
@@ -173,7 +205,9 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
         client.update_role(role, policy, fields, force=force)
     click.echo(f"{role}: {_summary(client, role)}")
     _warn_unknown_agents(client, policy.agents)
-    _warn_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})
+    _warn_unknown_resources(
+        client, {*policy.guarantees, *policy.limits, *policy.need_limits, *policy.user_limits}
+    )
 
 
 @command.command(short_help="Remove a role's policy.")
@@ -200,7 +234,7 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
     from mesos_py.v1.types_pb2 import RolePolicy
 
     policy, fields = RolePolicy(), []
-    for name in ("weight", "priority", *_QUANTITY_FIELDS, "agents"):
+    for name in ("weight", "priority", *_QUANTITY_FIELDS, "agents", "user_jobs", *_TIME_FIELDS):
         value, cleared = options[name], options[f"no_{name}"]
         option = f"--{name.replace('_', '-')}"
         if value is not None and cleared:
@@ -288,6 +322,8 @@ def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
         "held": output.amounts(row["resources"]),
         "frameworks": ", ".join(row["frameworks"]),
     }
+    if limits := _work_limits(row):
+        lines["work limits"] = ", ".join(limits)
     click.secho(f"role {row['name']}", bold=True)
     for name, text in lines.items():
         click.echo(f"  {name + ':':<12} {text or output.NOTHING}")
@@ -321,4 +357,4 @@ def _summary(client: OperatorClient, role: str) -> str:
             parts.append(f"{name.replace('_', ' ')} {output.amounts(row[name])}")
     if row["agents"]:
         parts.append(f"agents {','.join(row['agents'])}")
-    return ", ".join(parts)
+    return ", ".join(parts + _work_limits(row))

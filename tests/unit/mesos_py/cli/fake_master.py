@@ -80,6 +80,7 @@ class FakeMaster(OperatorServiceServicer):
         self.frameworks: list[pb.Response.GetFrameworks.Framework] = []
         self.completed: list[pb.Response.GetFrameworks.Framework] = []
         self.tasks: list[types_pb2.Task] = []
+        self.queue = {}
         self.roles: list[types_pb2.Role] = []
         self.explanations: list[pb.Response.Explain.Framework] = []
         self.explained_roles: list[pb.Response.Explain.Role] = []
@@ -151,6 +152,9 @@ class FakeMaster(OperatorServiceServicer):
 
     def _get_weights(self, _):
         return pb.Response(type=pb.Response.GET_WEIGHTS)
+
+    def _get_queue(self, _):
+        return pb.Response(get_queue=self.queue)
 
     def _get_roles(self, _):
         return pb.Response(get_roles=pb.Response.GetRoles(roles=self.roles))

@@ -27,7 +27,9 @@ def handle(
     if (method, path) == ("GET", "/submissions"):
         return queries.listing(s, caller, query, scope)
     is_action = method == "POST" and path.startswith("/submissions/") and action in actions.ALL
-    if scope is not None and not (is_action and number == str(scope)):
+    if scope is not None and not (
+        is_action and action in actions.FOR_TASKS and number == str(scope)
+    ):
         raise queries.out_of_scope(caller, f"{method} {path}", scope)
     if is_action:
         query_of(query)

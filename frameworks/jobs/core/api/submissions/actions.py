@@ -1,4 +1,4 @@
-"""The requests that cancel, requeue, signal or annotate the indices of a submission."""
+"""The requests that control a submission or some of its indices."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
 from frameworks.jobs.core.state.submission import RUN, Submission
-from frameworks.jobs.core.submissions import cancelling, reruns
+from frameworks.jobs.core.submissions import cancelling, holds, reruns
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound, shortened
@@ -158,10 +158,45 @@ def _note(call: _Call) -> Json:
     return {"count": min(len(tasks), len(call.indices))}
 
 
+def _control(call: _Call, *, must_wait: bool = True, **values: object) -> Json:
+    """Set the fields of a submission that determine when its waiting indices start."""
+    fields.refuse(call.body, ("indices",), "this action applies to a whole submission")
+    submission, count = call.progress.submission, len(call.in_state("pending"))
+    if call.job is None or (must_wait and not count):
+        raise Conflict(f"submission {submission.number} has no waiting task")
+    for name, value in values.items():
+        setattr(submission, name, value)
+    call.s.ledger.save(submission)
+    call.s.wake(call.job)
+    return {"count": count}
+
+
+def _hold(call: _Call) -> Json:
+    return _control(call, is_held=True)
+
+
+def _release(call: _Call) -> Json:
+    return _control(call, must_wait=False, is_held=False, start_at_s=0.0)
+
+
+def _defer(call: _Call) -> Json:
+    return _control(call, is_held=False, start_at_s=holds.start_time(call.body.get("start_at")))
+
+
+def _front(call: _Call) -> Json:
+    return _control(call, front_s=call.s.now.wall_s)
+
+
+# The actions that a task may apply to its own submission.
+FOR_TASKS: Final = ("cancel", "requeue", "signal", "note")
 # Maps each action to its handler and the body fields that the handler accepts.
 ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
     "cancel": (_cancel, ("grace",)),
     "requeue": (_requeue, ("failed",)),
     "signal": (_signal, ("signal",)),
     "note": (_note, ("message", "cause")),
+    "hold": (_hold, ()),
+    "release": (_release, ()),
+    "defer": (_defer, ("start_at",)),
+    "front": (_front, ()),
 }

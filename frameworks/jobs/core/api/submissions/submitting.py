@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import zlib
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -19,11 +20,13 @@ from frameworks.jobs.core.state import shared_files, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
-from frameworks.jobs.core.submissions import conditions, endings
+from frameworks.jobs.core.submissions import conditions, endings, holds
 from frameworks.jobs.protocol import field_of
 from mesos_py.config import fields
+from mesos_py.config.types import duration_text
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
+from mesos_py.model.time_limits import decode_limits
 from mesos_py.security.caller import Caller
 
 DELETE_AFTER: Final = "7d"
@@ -33,7 +36,7 @@ MAX_DEPENDENCIES: Final = 4096
 _MAX_STEM: Final = 40
 _KEYS: Final = (
     *("job", "secrets", "defaults", "files_user", "dry_run"),
-    *("job_name", "after", "details", "credential"),
+    *("job_name", "after", "details", "credential", "hold", "start_at", "front"),
 )
 
 
@@ -56,6 +59,9 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
         scheduler.default_user,
         definitions.MAX_SUBMISSION_BYTES,
     )
+    if spec.timeout_s is None and (limits := decode_limits(s.time_limits, version.role)):
+        timeout = duration_text(limits.default_with(spec.kill_grace_s))
+        version = replace(version, document=version.document | {"timeout": timeout})
     access.require_launch(s, caller, version)
     shared_files.mark(version)
     submission = _record(s, caller, body, name, job, version)
@@ -138,6 +144,9 @@ def _record(
         is_named="job_name" in body,
         after=fields.items("after", body.get("after", []), MAX_DEPENDENCIES, dependency),
         token="" if has_token else None,
+        is_held=fields.boolean("hold", body.get("hold", False)),
+        start_at_s=holds.start_time(body.get("start_at", 0)),
+        front_s=s.now.wall_s if fields.boolean("front", body.get("front", False)) else 0.0,
     )
 
 

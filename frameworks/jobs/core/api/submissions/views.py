@@ -16,7 +16,9 @@ from mesos_py.base.local_hosts import agent_name
 # A reply explains why at most this many submissions are waiting, because each explanation scans all
 # agents.
 _MAX_EXPLAINED: Final = 20
-_LINE_FIELDS: Final = attrgetter("owner", "role", "user", "members", "resources", "timeout_s")
+_LINE_FIELDS: Final = attrgetter(
+    "owner", "role", "user", "members", "resources", "timeout_s", "start_at_s"
+)
 
 
 def _present(view: Json) -> Json:
@@ -119,6 +121,8 @@ def _header(submission: Submission) -> Json:
         view["timeout"] = submission.timeout_s
     if submission.end_s is not None:
         view["end_time"] = submission.end_s
+    if submission.start_at_s:
+        view["start_at"] = submission.start_at_s
     if submission.details:
         view["details"] = submission.details
     if submission.after:
@@ -161,7 +165,7 @@ def _live(submission: Submission, attempt: Attempt) -> Json:
         cause, message = "unreachable", f"{agent_name(attempt.host)} is unreachable"
     elif attempt.paused or not attempt.ran:
         cause = "paused" if attempt.paused else "starting"
-    return _present({"cause": cause}) | {
+    return _present({"cause": cause, "timeout": attempt.extended_s or None}) | {
         "hosts": list(submission.hosts or [attempt.host]),
         "task_id": attempt.task_id,
         "start_time": attempt.start_s,

@@ -1,0 +1,163 @@
+"""The commands that hold, reorder and extend work."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+import click
+
+from frameworks.jobs.cli import display
+from frameworks.jobs.cli.session import Session, with_session
+from frameworks.jobs.cli.submissions import targets
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.options import DURATION, open_master
+from mesos_py.cli.output import printable
+from mesos_py.cli.queue_options import start_time
+from mesos_py.config.types import duration_text
+from mesos_py.errors import Conflict, InvalidValue, NotFound
+
+_numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
+
+
+@click.command()
+@_numbers_argument
+@with_session
+def hold(session: Session, numbers: tuple[str, ...]) -> int:
+    """Keep submissions from starting until they are released.
+
+    \b
+    Examples:
+      mesos-py job hold 41 42
+
+    Tasks that already run are not affected.
+    """
+    return _control(session, numbers, "is on hold", session.client.hold)
+
+
+@click.command()
+@_numbers_argument
+@with_session
+def release(session: Session, numbers: tuple[str, ...]) -> int:
+    """Remove the hold or the start time of submissions.
+
+    \b
+    Examples:
+      mesos-py job release 41 42
+    """
+    return _control(session, numbers, "is released", session.client.release)
+
+
+@click.command()
+@_numbers_argument
+@click.option("--until", required=True, metavar="TIME", help="The earliest start.")
+@with_session
+def defer(session: Session, numbers: tuple[str, ...], until: str) -> int:
+    """Hold submissions until a time.
+
+    \b
+    Examples:
+      mesos-py job defer 41 --until +2h
+      mesos-py job defer 41 --until 2030-01-31T22:00
+    """
+    act = partial(session.client.defer, start_at=start_time("--until", until))
+    return _control(session, numbers, "is deferred", act)
+
+
+@click.command()
+@_numbers_argument
+@with_session
+def front(session: Session, numbers: tuple[str, ...]) -> int:
+    """Move submissions to the front of their owner's queue.
+
+    \b
+    Examples:
+      mesos-py job front 57
+
+    Nothing is killed. The owner's services, interactive work and higher priorities still go first.
+    """
+    # The latest move wins, so begin with the submission that is to start last.
+    return _control(session, numbers[::-1], "moved to the front", session.client.move_to_front)
+
+
+def _control(
+    session: Session, numbers: Sequence[str], result: str, act: Callable[[int], int]
+) -> int:
+    # Look up all submissions first, so that a mistyped number fails before anything changes.
+    found = {each: targets.find(session.client, each) for each in numbers}
+    for text, target in found.items():
+        if target.only is not None:
+            reason = f"is one index; name the whole submission, {target.submission.number}"
+            raise InvalidValue("NUMBER", text, reason)
+    changes, code = [], Exit.OK
+    for number in (each.submission.number for each in found.values()):
+        try:
+            changes.append({"number": number, "count": act(number)})
+        except Conflict as error:
+            # One submission that has just started must not leave the rest of a sweep unchanged.
+            display.say(f"error: {error.message}")
+            code = Exit.NEGATIVE
+            continue
+        if not session.as_json:
+            click.echo(f"submission {number} {result}")
+    if session.as_json:
+        display.show_json({"changes": changes})
+    return code
+
+
+@click.command()
+@click.argument("work", metavar="NUMBER|NAME")
+@click.argument("seconds", metavar="DURATION", type=DURATION)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="As an operator, ignore the role's maximum, booked starts and the calendar.",
+)
+@with_session
+def extend(session: Session, work: str, seconds: float, force: bool) -> None:
+    """Add time to the time limit of running work.
+
+    \b
+    Examples:
+      mesos-py job extend 41 2h       # a submission
+      mesos-py job extend 41_3 2h     # one index of an array
+      mesos-py job extend shell 30m   # a named job, an attached run or a task
+
+    Tasks that start later, including retries, get the original limit.
+    """
+    if seconds <= 0:
+        raise InvalidValue("DURATION", seconds, "must be more than 0")
+    if (target := targets.unless_job(session.client, work)) is not None:
+        count = session.client.extend(
+            target.submission.number, seconds, index=target.only, force=force
+        )
+    else:
+        count = _extend_by_name(session, work, seconds, force)
+    if session.as_json:
+        display.show_json({"count": count, "seconds": seconds})
+    else:
+        tasks = f" ({count} running tasks)" * (count > 1)
+        click.echo(printable(f"extended {work} by {duration_text(seconds)}{tasks}"))
+
+
+def _extend_by_name(session: Session, name: str, seconds: float, force: bool) -> int:
+    from mesos_py.model.task_states import is_terminal
+    from mesos_py.model.task_units import unit_labels
+
+    with open_master(session.master, session.timeout_s) as operator:
+        tasks = [
+            each
+            for each in (operator.tasks(search=name) if name else ())
+            if name in (each.task_id.value, each.name, unit_labels(each.labels).need)
+            and not is_terminal(each.state)
+        ]
+        if not tasks:
+            raise NotFound("job or task", name, "is not running; a submission needs its number")
+        if len({each.framework_id.value for each in tasks}) > 1:
+            raise Conflict(f"several runs are named {name!r}; use an ID from `mesos-py tasks`")
+        operator.extend_tasks(tasks, seconds, force=force)
+    return len(tasks)
+
+
+ALL: Final = (hold, release, defer, front, extend)

@@ -1,0 +1,156 @@
+"""The `mesos-py queue` command, which lists running and waiting work."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import time
+from collections import Counter
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli import output, queue_text
+from mesos_py.cli.options import DURATION, with_master
+from mesos_py.cli.output import Column, Row
+from mesos_py.cli.queue_text import local_time, resources, span
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+_ROWS_PER_USER: Final = 20
+_INTERVAL_S: Final = 5.0
+_MAX_NAME: Final = 40
+
+
+@click.command(short_help=SUMMARIES["queue"])
+@click.option("--user", help="List only this user's work.")
+@click.option(
+    "--all",
+    "show_all",
+    is_flag=True,
+    help=f"List more than {_ROWS_PER_USER} jobs of a user in each state.",
+)
+@click.option("-w", "--watch", is_flag=True, help="Repeat until Ctrl-C.")
+@click.option(
+    "--interval",
+    "interval_s",
+    type=DURATION,
+    help="With --watch, the time between listings.  [default: 5s]",
+)
+@click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    help="Print all work as a JSON object, one per line with --watch.",
+)
+@with_master
+def command(
+    client: OperatorClient,
+    *,
+    user: str | None,
+    show_all: bool,
+    watch: bool,
+    interval_s: float | None,
+    as_json: bool,
+) -> int:
+    """List running and waiting work, and what is free.
+
+    \b
+    Examples:
+      mesos-py queue
+      mesos-py queue --user ann --watch
+
+    Waiting work is listed in the order in which it is served now. The order changes with the users'
+    shares. A share is the largest fraction of any cluster resource that the user holds.
+
+    Exits with code 5 if the master could not list all work.
+    """
+    if interval_s is not None and not (watch and interval_s >= 1):
+        raise InvalidValue("--interval", interval_s, "requires --watch, and must be at least 1s")
+
+    def show() -> int:
+        if (queue := queue_text.fetch(client)) is None:
+            raise UnsupportedProtocol("this master cannot list its queue; upgrade it to 0.5.0")
+        queue["entries"] = [each for each in queue["entries"] if user in (None, each["user"])]
+        if as_json:
+            click.echo(json.dumps(queue, indent=None if watch else 2))
+        else:
+            _print(list(map(output.printable, _lines(queue, show_all))), watch)
+        for gap in queue["gaps"]:
+            click.echo(f"mesos-py queue: incomplete: {gap}", err=True)
+        return Exit.INCOMPLETE if queue["gaps"] else Exit.OK
+
+    code = show()
+    with contextlib.suppress(KeyboardInterrupt):
+        while watch:
+            time.sleep(interval_s or _INTERVAL_S)
+            try:
+                code = show()
+            except Unavailable as error:
+                code = Exit.INCOMPLETE
+                click.echo(f"mesos-py queue: {error.message}; trying again", err=True)
+    return code
+
+
+def _print(lines: list[str], watch: bool) -> None:
+    if watch and output.on_terminal():
+        width, height = shutil.get_terminal_size()
+        if len(lines) > (room := max(3, height - 2)):
+            lines[room - 1 :] = [f"and {len(lines) - room + 1} more lines"]
+        lines = [each[:width] for each in lines]
+        click.clear()
+    click.echo("\n".join(lines) + "\n" * watch)
+
+
+def _lines(queue: Row, show_all: bool) -> Iterator[str]:
+    capacity = f"{resources(queue['free'])} (of {resources(queue['total'])})"
+    yield f"Free: {capacity if queue['total'] else 'nothing'}"
+    if shares := sorted(queue["shares"].items(), key=lambda each: -each[1]):
+        yield f"Shares: {', '.join(f'{user} {share:.1%}' for user, share in shares)}"
+    yield from map(_period, queue["calendar"])
+    yield from (f"Warning: {each}" for each in queue_text.idle_bookings(queue))
+    yield ""
+    counts, shown = Counter[tuple[str, str]](), []
+    for entry in queue["entries"]:
+        counts[key := (entry["state"], entry["user"])] += 1
+        if show_all or counts[key] <= _ROWS_PER_USER:
+            shown.append(entry)
+    yield from output.aligned(shown, _columns(queue["time"])) if shown else ["No work to list."]
+    for (state, user), count in counts.items():
+        if count > _ROWS_PER_USER and not show_all:
+            yield f"{user} has {count - _ROWS_PER_USER} more {state}; --all lists them."
+    if queue["restricted"]:
+        yield "The cluster's policy hides the work of other users."
+
+
+def _period(period: Row) -> str:
+    what = f"Reservation {period['name']} for {period['role']}" if period["name"] else "Maintenance"
+    booked = resources(period["resources"]) or ", ".join(period["hosts"])
+    end = "" if period["end_time"] is None else f" to {local_time(period['end_time'])}"
+    return f"{what}: {booked}, from {local_time(period['start_time'])}{end}"
+
+
+def _columns(now_s: float) -> list[Column]:
+    def name(row: Row) -> str:
+        text: str = row["name"]
+        return text if len(text) <= _MAX_NAME else f"{text[: _MAX_NAME - 3]}..."
+
+    def time_left(row: Row) -> str:
+        left_s = row["time_limit"] if row["end_time"] is None else row["end_time"] - now_s
+        return ("service" if row["service"] else "no limit") if left_s is None else span(left_s)
+
+    return [
+        Column("NUMBER", lambda row: output.amount(row["number"]), right=True),
+        Column("USER", lambda row: row["user"]),
+        Column("NAME", name),
+        Column("TASKS", lambda row: output.amount(row["tasks"] or None), right=True),
+        Column("RESOURCES", lambda row: resources(row["resources"])),
+        Column("TIME-LEFT", time_left),
+        Column("STATUS", lambda row: queue_text.outlook(row, now_s) or row["state"]),
+    ]

@@ -1,0 +1,123 @@
+"""Convert the master's queue to JSON rows and sentences, for `queue`, `explain` and `doctor`."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.cli.output import Row, amount, printable
+from mesos_py.errors import InvalidValue
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from mesos_py.operator import OperatorClient
+
+_UNITS: Final = {"gpus": "GPU", "cpus": "CPU", "mem": "", "disk": " disk"}
+_MAX_USERS_AHEAD: Final = 5
+
+
+def fetch(client: OperatorClient) -> dict[str, Any] | None:
+    """Return the queue as JSON, or None if the master is too old. Raises MesosPyError."""
+    try:
+        queue = _json(client.queue())
+    except InvalidValue as error:
+        if error.field != "type":
+            raise
+        return None
+    return queue
+
+
+def _json(message: Message) -> dict[str, Any]:
+    """Convert a message of queue.proto, with None for each unset field."""
+    found: dict[str, Any] = {}
+    for field in message.DESCRIPTOR.fields:
+        value = getattr(message, field.name)
+        if field.has_presence:
+            is_set = message.HasField(field.name)
+            value = (_json(value) if field.message_type else value) if is_set else None
+        elif isinstance(value, Mapping):
+            value = dict(sorted(value.items()))
+        elif not isinstance(value, str | int | float):
+            value = [_json(each) if field.message_type else each for each in value]
+        found[field.name] = value
+    return found
+
+
+def resources(amounts: Mapping[str, float]) -> str:
+    """Format scalars as "2 GPUs, 8 CPUs, 16.0 GB"."""
+    parts = []
+    for name in filter(amounts.__contains__, dict.fromkeys([*_UNITS, *amounts])):
+        value = amounts[name]
+        if name in ("mem", "disk"):
+            parts.append(format_size(int(value * 2**20)).replace(".0 ", " ") + _UNITS[name])
+        else:
+            unit = _UNITS[name] + "s" * (value != 1) if name in _UNITS else name
+            parts.append(f"{amount(value)} {unit}")
+    return ", ".join(parts)
+
+
+def span(seconds: float) -> str:
+    """Format a duration, without a second unit that is zero."""
+    text = format_duration(max(0, math.ceil(seconds)))
+    return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")
+
+
+def local_time(unix_s: float) -> str:
+    """Format a Unix time in the local time zone."""
+    return f"{datetime.fromtimestamp(unix_s).astimezone():%Y-%m-%d %H:%M %Z}"
+
+
+def title(entry: Row) -> str:
+    """Name an entry in a sentence."""
+    name = entry["name"] if entry["number"] is None else f"{entry['number']} ({entry['name']})"
+    return f"{name} of {entry['user']}"
+
+
+def outlook(entry: Row, now_s: float) -> str:
+    """Say when waiting work is expected to start or, if that is unknown, why it waits."""
+    if (start_s := entry["start_time"]) is None:
+        return str(entry["reason"])
+    if entry["state"] == "deferred":
+        return f"deferred until {local_time(start_s)}"
+    if start_s <= now_s:
+        return "is about to start"
+    return (
+        f"starts in {'at most' if entry['start_is_certain'] else 'about'} {span(start_s - now_s)}"
+    )
+
+
+def answer(queue: Row, position: int) -> list[str]:
+    """Say in one line how an entry stands, and in a second line who is ahead of waiting work."""
+    entry, now_s = queue["entries"][position], queue["time"]
+    text = outlook(entry, now_s)
+    if entry["state"] == "running":
+        end_s = entry["end_time"]
+        text = f"running, {'no time limit' if end_s is None else span(end_s - now_s) + ' left'}"
+    tasks = f", {entry['tasks']} tasks" * (entry["tasks"] > 1)
+    lines = [f"{title(entry)}{tasks}: {text}"]
+    if entry["state"] == "waiting":
+        ahead = Counter(e["user"] for e in queue["entries"][:position] if e["state"] == "waiting")
+        parts = [f"{n} job{'s' * (n > 1)} of {user}" for user, n in ahead.items()]
+        if len(parts) > _MAX_USERS_AHEAD:
+            parts[_MAX_USERS_AHEAD:] = ["and others"]
+        note = " (not counting work that you may not view)" * queue["restricted"]
+        lines.append(f"  ahead in the queue: {', '.join(parts) or 'nothing'}{note}")
+    return list(map(printable, lines))
+
+
+def idle_bookings(queue: Row) -> list[str]:
+    """Describe the waiting work for which resources have been kept idle for long."""
+    return [
+        printable(
+            f"{resources(idle['resources'])} kept idle "
+            f"for {span(queue['time'] - idle['since_time'])} "
+            f"for {title(entry)}, which waits for {', '.join(idle['waits_for']) or 'more room'}"
+        )
+        for entry in queue["entries"]
+        if (idle := entry["idle"])
+    ]

@@ -1,0 +1,196 @@
+"""The queue of submissions: its listing, its controls, extensions and the time limits of roles."""
+
+import pytest
+
+from frameworks.jobs.core.control import rights
+from master.core.queue import work
+from master.core.tasks import extensions
+from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.time_limits import encode_limits
+from tests.kit.job_world.submissions import SubmissionWorld
+from tests.kit.job_world.world import batch, service
+
+
+def listed(world):
+    c, jobs = world.core.cluster, list(map(QueuedJob._make, world.shell.peek("/queue")["jobs"]))
+    found = work.running(c, jobs) + work.waiting(c, jobs, world.now())
+    return [(each.job.number or each.name, each.state) for each in found]
+
+
+def extend_first_task(world, limit_s, force=False):
+    c = world.core.cluster
+    task = next(task for each in c.frameworks.values() for task in each.tasks.values())
+    extensions.request(c, extensions.with_gangs(c, {task: limit_s}), world.now(), force=force)
+    world._deliver()
+    world.run_for(1)
+
+
+def set_limits(world, role="*", **limits):
+    world.set_role(role, **limits)
+    world.run_for(1)
+    policies = world.core.cluster.policies
+    rights.set_time_limits(world.shell.core.state, encode_limits(policies, policies))
+
+
+def test_listing_has_running_work_then_each_waiting_submission_then_withheld_work(world):
+    world.deploy(service(cpus=2))
+    first = world.submit("long", cpus=2, timeout="1h")
+    held = world.submit(body={"hold": True})
+    deferred = world.submit(body={"start_at": world.now().wall_s + 500})
+    child = world.submit(after=[first])
+    sweep = [world.submit() for _ in range(20)]
+    world.run_for(3)
+
+    assert listed(world) == [
+        *[(first, "running"), ("web", "running")],
+        *[(number, "waiting") for number in sweep],
+        *[(held, "held"), (deferred, "deferred"), (child, "blocked")],
+    ]
+
+
+def test_only_the_master_can_read_the_job_schedulers_queue(world):
+    with pytest.raises(NotFound):
+        world.request("GET", "/queue")
+
+
+def test_hold_survives_a_failover_and_stops_only_the_waiting_indices(world):
+    number = world.submit(instances=6)
+    world.run_for(1)
+
+    assert world.act(number, "hold") == 2
+    world.fail_over()
+    world.run_for(60)
+    assert world.column(number, "cause") == ["exit"] * 4 + ["hold"] * 2
+    assert world.shell.records["jobs/format"] == b"8"
+
+    world.act(number, "release")
+    assert world.finish(number) == "succeeded"
+
+
+def test_deferred_submission_starts_at_its_time_after_a_failover(world):
+    number = world.submit(body={"hold": True})
+    world.act(number, "defer", start_at=world.now().wall_s + 100)
+    world.fail_over()
+
+    world.run_for(98)
+    assert world.column(number, "cause") == ["deferred"]
+    world.run_for(4)
+    assert world.column(number, "state") == ["running"]
+
+
+KEEPS_BOOKING = pytest.mark.xfail(
+    strict=True, reason="the allocator keeps the booking of the owner's next job in the sweep"
+)
+
+
+@pytest.mark.parametrize("fails_over", [pytest.param(False, marks=KEEPS_BOOKING), True])
+@pytest.mark.parametrize("how", ["at submission", "afterwards", "interactive"])
+def test_urgent_submission_starts_before_a_sweep_and_kills_nothing(how, fails_over):
+    world = SubmissionWorld(1, 1)
+    sweep = [world.submit("run_s=50") for _ in range(20)]
+    world.run_for(5)
+
+    urgent = world.submit(body={"front": how == "at submission"}, interactive=how == "interactive")
+    if how == "afterwards":
+        world.act(urgent, "front")
+    if fails_over:
+        world.fail_over()
+    world.finish(urgent)
+
+    assert world.launches()[:2] == world.tasks_of(sweep[0]) + world.tasks_of(urgent)
+    assert not any(each.signals for each in world.launches())
+
+
+@pytest.mark.parametrize(
+    ("field", "value"), [("hold", 1), ("front", "x"), ("start_at", "2h"), ("start_at", 1e30)]
+)
+def test_invalid_control_is_refused_with_its_field(world, field, value):
+    with pytest.raises(InvalidValue, match=field):
+        world.submit(body={field: value})
+
+
+def test_hold_refuses_indices_and_a_submission_without_waiting_tasks(world):
+    number = world.submit()
+    world.run_for(1)
+    with pytest.raises(InvalidValue, match="whole submission"):
+        world.act(number, "hold", indices="0")
+    with pytest.raises(Conflict, match="no waiting task"):
+        world.act(number, "hold")
+
+
+@pytest.mark.parametrize("fields", [{}, {"gang": True, "instances": 4}])
+@pytest.mark.parametrize("is_scheduler_down", [False, True])
+def test_extended_job_runs_until_its_new_limit_after_a_failover(world, fields, is_scheduler_down):
+    number = world.submit("long", timeout="60s", **fields)
+    world.run_for(5)
+    if is_scheduler_down:
+        world.shell.crash(70)
+
+    extend_first_task(world, 200)
+    world.run_for(90)
+    world.fail_over()
+    world.run_for(100)
+
+    assert not any(each.signals for each in world.launches())
+    assert world.column(number, "state", "timeout") == [("running", 200)]
+    world.run_for(10)
+    assert world.column(number, "cause") == ["timeout"]
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "message"),
+    [
+        (lambda w: w.submit(cpus=2), "would delay waiting work"),
+        (lambda w: w.schedule_maintenance(*w.hosts.values(), in_s=5000), "run into maintenance"),
+        (lambda w: w.set_role("*", max_time_limit=5000), "above the maximum"),
+    ],
+)
+def test_only_a_forced_extension_passes_an_obstacle(obstacle, message):
+    world = SubmissionWorld(1, 2)
+    number = world.submit("long", timeout="1h")
+    world.run_for(2)
+    obstacle(world)
+    world.run_for(5)
+
+    with pytest.raises((Conflict, InvalidValue), match=message):
+        extend_first_task(world, 7200)
+    extend_first_task(world, 7200, force=True)
+
+    assert world.column(number, "timeout") == [7200]
+
+
+def test_inherited_default_limit_ends_submissions_and_named_jobs_but_not_services(world):
+    set_limits(world, "lab", default_time_limit=60, max_time_limit=120)
+    number = world.submit("long", role="lab/a")
+    world.apply(batch(command="long", role="lab/a"))
+    world.apply(service(role="lab/a"))
+
+    world.run_for(45)
+    assert len(world.alive()) == 3
+    world.run_for(20)
+
+    assert (world.get(number)["timeout"], world.column(number, "cause")) == (60, ["timeout"])
+    assert [each.job for each in world.alive()] == ["web"]
+
+
+def test_timeout_or_grace_beyond_the_maximum_is_refused_at_submission(world):
+    set_limits(world, max_time_limit=3600)
+    with pytest.raises(InvalidValue, match="timeout: '2h': is above the maximum"):
+        world.apply(batch(timeout="2h"))
+    with pytest.raises(InvalidValue, match="grace period of 5m"):
+        world.submit(timeout="1h", kill_grace="5m")
+    assert world.finish(world.submit(timeout="1h")) == "succeeded"
+    assert world.finish(world.submit(kill_grace="5m")) == "succeeded"
+
+
+def test_queued_submission_above_a_new_maximum_waits_until_the_maximum_is_removed(world):
+    number = world.submit(timeout="2h", body={"hold": True})
+    set_limits(world, max_time_limit=3600)
+    world.act(number, "release")
+    world.run_for(10)
+    assert listed(world) == [(number, "blocked")]
+    assert "above the maximum" in world.get(number)["message"]
+
+    set_limits(world)
+    assert world.finish(number) == "succeeded"
