@@ -55,6 +55,7 @@ nav:
           - guides/run.md
           - guides/batch.md
           - guides/many-jobs.md
+          - guides/queue.md
           - guides/checkpoints.md
           - guides/services.md
           - guides/training.md
@@ -122,6 +123,7 @@ nav:
           - reference/jobs/services.md
           - reference/jobs/batch.md
           - reference/jobs/submissions.md
+          - reference/jobs/queue.md
           - reference/jobs/gangs.md
           - reference/jobs/placement.md
           - reference/jobs/files.md
