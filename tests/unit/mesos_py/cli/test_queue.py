@@ -17,11 +17,11 @@ def _sweep(master):
 
 
 def test_table_shortens_each_users_rows_and_prints_names_as_plain_text(cli):
-    text = cli("queue").text
+    text = cli("queue").out
 
     assert (text.count("[red]"), "\x1b" in text) == (20, False)
     assert text.endswith("starts in about 2 h\nann has 5 more waiting; --all lists them.\n")
-    assert cli("queue", "--all").text.count("[red]") == 25
+    assert cli("queue", "--all").out.count("[red]") == 25
     assert len(cli("queue", "--json", "--user", "ann").json["entries"]) == 25
 
 
@@ -34,13 +34,13 @@ def test_watch_prints_a_json_line_per_listing_until_interrupted(cli, monkeypatch
     clock = Mock(sleep=Mock(side_effect=[None, KeyboardInterrupt]))
     monkeypatch.setattr("mesos_py.cli.commands.cluster.queue.time", clock)
 
-    lines = cli("queue", "--watch", "--json").text.splitlines()
+    lines = cli("queue", "--watch", "--json").out.splitlines()
 
     assert [len(json.loads(each)["entries"]) for each in lines] == [26, 26]
 
 
 def test_explain_opens_with_the_expected_start_and_who_is_ahead(cli):
-    assert cli("explain", "26").text.splitlines() == [
+    assert cli("explain", "26").out.splitlines() == [
         "26 (big) of bob: starts in about 2 h",
         "  ahead in the queue: 25 jobs of ann",
     ]

@@ -148,12 +148,14 @@ def test_installation_in_a_home_directory_is_refused():
         Host().require_public("installation", Host().root / "home/ann/venv/bin/mesos-py")
 
 
-def test_only_a_cluster_from_setup_has_format_3_and_gives_tenants_their_own_role(host, tmp_path):
+def test_only_a_cluster_from_setup_has_format_4_and_gives_tenants_their_own_role(host, tmp_path):
     Authority.create(tmp_path / "manual", ["m1"])
-    for name, version, role in (("prod", 3, "ann"), ("manual", 2, "*")):
+    for name, version, role in (("prod", 4, "ann"), ("manual", 2, "*")):
         assert run(["security", "issue", name, "user", "ann", "--run-as=ann"]) == 0
         assert Authority(tmp_path / name).defaults_of("ann").role == role
         assert json.loads((tmp_path / name / "ca/state.json").read_text())["format"] == version
+        acls = json.loads((tmp_path / name / "policy/acls.json").read_text())
+        assert acls.get("public_queue", False) == (version == 4)
     assert run(["security", "issue", "prod", "user", "master", "--admin"]) == 2
 
 

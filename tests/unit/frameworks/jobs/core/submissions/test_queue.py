@@ -79,12 +79,7 @@ def test_deferred_submission_starts_at_its_time_after_a_failover(world):
     assert world.column(number, "state") == ["running"]
 
 
-KEEPS_BOOKING = pytest.mark.xfail(
-    strict=True, reason="the allocator keeps the booking of the owner's next job in the sweep"
-)
-
-
-@pytest.mark.parametrize("fails_over", [pytest.param(False, marks=KEEPS_BOOKING), True])
+@pytest.mark.parametrize("fails_over", [False, True])
 @pytest.mark.parametrize("how", ["at submission", "afterwards", "interactive"])
 def test_urgent_submission_starts_before_a_sweep_and_kills_nothing(how, fails_over):
     world = SubmissionWorld(1, 1)
