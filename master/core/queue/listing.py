@@ -87,7 +87,7 @@ class Listing:
             end_time=end_s + self._offset_s if end_s < math.inf else None,
             time_limit=work.limit_s,
             start_time=work.job.start_s if work.job and work.state == "deferred" else None,
-            reason=(is_open and work.detail) or work.reason,
+            reason=(is_open and self._disclosure.text(work.detail)) or work.reason,
             framework_id=work.framework_id if is_open else None,
             job=work.job.job if work.job and is_open else None,
         )
@@ -103,8 +103,8 @@ class Listing:
         )
 
     def _add_forecast(self, entry: Entry, queued: Queued, is_open: bool) -> None:
-        reason = self._disclosure.text(queued.reason)
-        entry.reason = reason if is_open else without_quoted(reason)
+        if reason := self._disclosure.text(queued.reason):
+            entry.reason = reason if is_open else without_quoted(reason)
         if queued.start_s is not None and queued.start_s < math.inf:
             entry.start_time = queued.start_s + self._offset_s
             entry.start_is_certain = queued.is_certain

@@ -101,7 +101,17 @@ def waiting(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> list[Work]:
     for framework in c.frameworks.values():
         if framework.framework_id not in listed and explain.is_waiting(c, framework, now):
             found += ((len(queue), each) for each in _outside_queue(c, framework))
-    return [work for _, work in sorted(found, key=lambda each: each[0])]
+    ordered = [work for _, work in sorted(found, key=lambda each: each[0])]
+    _explain_misfits(c, ordered, now)
+    return ordered
+
+
+def _explain_misfits(c: Cluster, listed: Sequence[Work], now: Now) -> None:
+    """Add details where the allocator gives no reason, as for a task that no agent can hold."""
+    unexplained = [(w, w.queued.need) for w in listed if w.queued and not w.queued.reason]
+    for work, need in unexplained[: explain.MAX_REASONS]:
+        if (framework := c.frameworks.get(work.framework_id)) is not None:
+            work.detail = next(iter(need_findings.unmet(c, framework, need, now)), work.detail)
 
 
 def _outside_queue(c: Cluster, framework: Framework) -> Iterator[Work]:

@@ -296,7 +296,13 @@ def scene(request, tmp_path_factory):
 def running(scene):
     """Run a hidden task, and yield its IDs as call arguments."""
     with Framework(scene.cluster.address, HIDDEN, driver={"identity": scene.callers["admin"]}) as f:
-        task_id = f.launch("echo output; sleep 600", task_id=f"{HIDDEN}-task", cpus=0.1, mem=32)
+        task_id = f.launch(
+            "echo output; sleep 600",
+            task_id=f"{HIDDEN}-task",
+            cpus=0.1,
+            mem=32,
+            max_completion_s=3600,
+        )
         agent_id = f.status(task_id, TASK_RUNNING).agent_id.value
         ids = {"agent_id": agent_id, "framework_id": f.id, "task_id": task_id}
         yield {name: {name: {"value": value}} for name, value in ids.items()}

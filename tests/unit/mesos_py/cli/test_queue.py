@@ -5,6 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from mesos_py.cli.running.job import Job, Spec
+from mesos_py.resources import Resources
+from mesos_py.v1.types_pb2 import CommandInfo
+
 pytestmark = pytest.mark.long
 
 
@@ -44,3 +48,9 @@ def test_explain_opens_with_the_expected_start_and_who_is_ahead(cli):
         "26 (big) of bob: starts in about 2 h",
         "  ahead in the queue: 25 jobs of ann",
     ]
+
+
+@pytest.mark.parametrize("stdin", [False, True])
+def test_run_that_reads_its_users_input_declares_an_interactive_need(stdin):
+    job = Job(Spec("sh", "sh-1", CommandInfo(value="sh"), Resources.of(cpus=1), stdin=stdin))
+    assert [each.interactive for each in job.needs()] == [stdin]

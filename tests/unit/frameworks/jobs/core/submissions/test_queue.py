@@ -49,6 +49,15 @@ def test_listing_has_running_work_then_each_waiting_submission_then_withheld_wor
     ]
 
 
+def test_listing_has_a_reason_for_a_job_that_is_too_large(world):
+    world.submit(cpus=100)
+    world.run_for(3)
+
+    [found] = work.waiting(world.core.cluster, [], world.now())
+
+    assert found.queued.reason or "largest agent has 2" in found.detail
+
+
 def test_only_the_master_can_read_the_job_schedulers_queue(world):
     with pytest.raises(NotFound):
         world.request("GET", "/queue")
