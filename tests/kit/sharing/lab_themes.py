@@ -43,12 +43,14 @@ class LabThemes(Themes):
 
     def sweeps(self):
         """Return the sweeps of several users, one of whom also has a notebook and a shell."""
-        self.agents = [_BOX]
+        self.agents = self.agents[:2]
         jobs = [self.job("bob", 1, size=LARGE, min_ready=1)]
         for number, user in enumerate(USERS[: self.between(2, 3)]):
             run_s = tuple(self.hours(1, 2) for _ in range(4))
             start_s = 100 * (number + 1)
-            jobs.append(self.job(user, 8, size=_gpus(1), run_s=run_s, start_s=start_s))
+            jobs.append(
+                self.job(user, 7 * len(self.agents), size=_gpus(1), run_s=run_s, start_s=start_s)
+            )
         shell = replace(jobs[1], count=1, interactive=True, start_s=self.hours(0.2, 2))
         return self.scenario([*jobs, shell], ())
 

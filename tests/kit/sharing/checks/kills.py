@@ -137,7 +137,13 @@ class KillsAreJustified(Check):
         gone = (
             leaving | tasks_of(units) | {x for x in state.tasks.values() if x.deadline_s <= until_s}
         )
-        fitting = [each for each in round_.claimants if state.room(each, gone, headroom=False)]
+        # GPUs that are freed for other claimants do not stay free, and so keep no CPUs.
+        choices = gone, gone - {task for task in leaving if task.work.size[2]}
+        fitting = [
+            each
+            for each in round_.claimants
+            if any(state.room(each, x, headroom=False) for x in choices)
+        ]
         self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
         for unit in units:
             causes = (self._cause(each, unit, gone, round_.began_s) for each in fitting)
@@ -209,9 +215,11 @@ class KillsAreJustified(Check):
             if victims.is_cheap(unit, noticed_s, since_s + 3):
                 return _CHEAP
             # An owner's wait also counts for its work of a higher rank, which has to go first.
-            own = (x for x in state.works if x.owner == claimant.owner and x.rank < claimant.rank)
+            own = (x for x in state.works if x.owner == claimant.owner and x.turn < claimant.turn)
             since_s = min(each.waiting_since_s for each in (claimant, *own))
-            if state.now_s - since_s >= FAIR_SHARE_WAIT_S - 1:
+            if state.now_s - since_s >= FAIR_SHARE_WAIT_S - 1 and not victims.is_too_costly(
+                unit, claimant, noticed_s - 1
+            ):
                 return _WAITED
         return ""
 
@@ -317,6 +325,7 @@ class KillsAreJustified(Check):
         candidates = list(filter(is_candidate, state.units(state.tasks.values())))
         if cause in (_CHEAP, _WAITED):
             candidates = [x for x in candidates if self._is_owed(claimant, count, x[0].work)]
+            candidates = [x for x in candidates if not victims.is_too_costly(x, claimant, now_s)]
         cheaper = victims.search(state, claimant, count, candidates, is_much_cheaper, rivals)
         message = f"{units} lose {lost[0]:.0f} CPU seconds, but {cheaper} would do"
         self.require("kill-is-cheapest", not cheaper, message)

@@ -89,5 +89,7 @@ class FirstJobIsNotOvertaken(QuietCheck):
             after_s = earliest_start_s(
                 state, first, lambda x: math.inf if x is task else expected_end_s(x)
             )
+            # A booking does not give up its GPUs for less than half of its wait so far.
+            before_s = max(before_s, 1.5 * state.now_s - first.waiting_since_s / 2)
             message = f"{task} delays {first} from {before_s:.0f} s to {after_s:.0f} s"
             self.require("first-job-is-not-overtaken", after_s <= before_s + START_S, message)

@@ -1,5 +1,7 @@
 """Checks of where tasks run: racks, GPU agents and owned hosts."""
 
+import math
+
 from tests.kit.sharing import sizes
 from tests.kit.sharing.checks.base import Check
 from tests.kit.sharing.checks.waits import START_S, QuietCheck
@@ -45,7 +47,12 @@ class GpusAreKeptUsable(QuietCheck):
         elif work.job.scheduler == "jobs" and work.job.count == 1 and _is_alone(state, work):
             free = state.free({task})
             fitting = [host for host in state.hosts(work) if sizes.fitting(free[host], work.size)]
-            is_best = free[task.host][2] == min(free[host][2] for host in fitting)
+            if work.job.limit_s == math.inf and not work.job.gang:
+                since = {host: self._busy_since_s(host, task) for host in fitting}
+                fitting = [host for host in fitting if since[host] == min(since.values())]
+            is_best = task.host in fitting and free[task.host][2] == min(
+                free[host][2] for host in fitting
+            )
             self.require("gpu-work-is-packed", is_best, f"{task} started in {free}")
 
     def on_quiet(self, quiet_s):
@@ -57,6 +64,11 @@ class GpusAreKeptUsable(QuietCheck):
             for host in (host for host, size in state.agents.items() if size[2]):
                 fits = sizes.fitting(self._surplus(host), work.size)
                 self.require("gpu-surplus-is-used", not fits, f"{work} fits on h{host}")
+
+    def _busy_since_s(self, host, new):
+        tasks = (x for x in self.state.tasks.values() if x.host == host and x is not new)
+        unlimited = (x for x in tasks if x.work.size[2] and x.deadline_s == math.inf)
+        return min((task.started_s for task in unlimited), default=math.inf)
 
     def _surplus(self, host):
         free = self.state.free(lent=self.state.paused())[host]

@@ -5,6 +5,7 @@ from collections import Counter
 from tests.kit.sharing import sizes
 from tests.kit.sharing.checks.base import Check
 from tests.kit.sharing.checks.victims import branch
+from tests.kit.sharing.checks.waits import rivals_of
 
 
 class LimitsHold(Check):
@@ -25,9 +26,24 @@ class FiniteJobsFinish(Check):
         state = self.state
         ending = {x for x in state.tasks.values() if max(x.work.job.run_s) < float("inf")}
         for work in (each for each in state.works if each.job.is_finite):
-            if not work.wanted or state.room(work, ending):
+            if not work.wanted or all(
+                state.room(work, ending, booked=x) for x in self._bookings(work, ending)
+            ):
                 message = f"{work} has {work.wanted} tasks left: {self.cluster.explain(work)}"
                 self.require("finite-job-finishes", not work.wanted, message)
+
+    def _bookings(self, work, ending):
+        """Yield the agents that a booking may keep forever, because it waits for an endless task.
+
+        Only a booking of one agent never lapses.
+        """
+        yield {}
+        state = self.state
+        batch = {task for task in state.tasks.values() if not task.work.job.min_ready}
+        for rival in (x for x in rivals_of(state, work) if not state.room(x, ending)):
+            for host in state.hosts(rival):
+                if sizes.fitting(state.free(batch)[host], rival.unit_size):
+                    yield {host: sizes.least(state.free(ending)[host], rival.unit_size)}
 
 
 class UsageFollowsShares(Check):

@@ -25,6 +25,14 @@ def is_cheap(unit, now_s, waiting_since_s=math.inf):
     return task.work.job.preemptible or (was_first and now_s - task.started_s < CHEAP_AGE_S)
 
 
+def is_too_costly(unit, claimant, now_s):
+    """Return whether a unit is past half of its limit, or would lose GPU work to CPU work."""
+    task = unit[0]
+    is_half_done = task.deadline_s - now_s < now_s - task.started_s
+    is_gpu_work = task.work.size[2] and not claimant.size[2]
+    return (is_half_done or is_gpu_work) and not is_cheap(unit, now_s)
+
+
 def lead(state, claimant, victim, *, claimant_loses=(), victim_loses=()):
     """Return by how much the victim's side exceeds the claimant's side with one more unit.
 

@@ -12,7 +12,7 @@ from tests.kit.sharing.state import FAIR_SHARE_WAIT_S
 START_S = 20
 _START = re.compile(r"starts in at most")
 _CAUSE = re.compile(
-    r"^its next task of |^the gang of |none of the .* match|largest agent has|no agent has"
+    r"^the next task of |^the \d+ tasks of |none of the .* match|largest agent has|no agent has"
     r"|no single agent|fit only|closed to it|no agent is connected"
 )
 
@@ -128,6 +128,7 @@ class OwedWorkStarts(QuietCheck):
             for unit in units
             if victims.is_cheap(unit, cheap_at_s, since_s)
             and victims.is_lowest_batch(unit[0].work, state)
+            if not victims.is_too_costly(unit, work, state.now_s)
         ]
         for rule, find, candidates in (
             ("guarantee-starts", self._for_guarantee, units),
