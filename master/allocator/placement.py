@@ -5,11 +5,14 @@ Scheduling passes, transactions and `explain` share these checks.
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
+
 from master.allocator.needs import allows
 from master.allocator.quantities import Quantities, covers, subtract
 from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Contender
-from mesos_py.allocation import AgentRow, Need
+from mesos_py.allocation import AgentRow, Need, Tenant
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.usable import for_role, usable
@@ -65,3 +68,9 @@ def meets_minimum(contender: Contender, amounts: Quantities) -> bool:
     if not contender.min_free or contender.watching:
         return True
     return any(covers(amounts, each.scalars) for each in contender.min_free)
+
+
+def busy_since_s(tasks: Iterable[Tenant]) -> float:
+    """Return when the oldest GPU task without a time limit started, or infinity."""
+    unlimited = (t for t in tasks if t.until_s == math.inf and "gpus" in t.resources.scalars)
+    return min((task.since_s for task in unlimited), default=math.inf)

@@ -35,6 +35,7 @@ class Running(NamedTuple):
     resources: Resources
     role: str = ""
     agent_id: str = ""
+    is_service: bool = False
 
 
 def total_needs(
@@ -54,8 +55,22 @@ def total_needs(
         for key, count in running.items():
             merged[key._replace(agent_id="")] += count
         running = merged
-    keys = sorted(running, key=lambda key: (not key.agent_id, key.agent_id, str(key.resources)))
-    launched = [Need("running", k.resources, running[k], k.role, k.agent_id) for k in keys]
+    keys = sorted(
+        running,
+        key=lambda key: (not key.agent_id, key.agent_id, key.is_service, str(key.resources)),
+    )
+    launched = [
+        Need(
+            "running",
+            k.resources,
+            running[k],
+            k.role,
+            k.agent_id,
+            service=k.is_service,
+            surge=k.is_service,
+        )
+        for k in keys
+    ]
     needs: list[Need] = []
     for need in chain(launched, waiting):
         max_bytes -= requests_of([need])[0].ByteSize() + _FRAMING_BYTES

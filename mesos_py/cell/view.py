@@ -101,6 +101,8 @@ class CellView:
         gpu_surplus_only: Whether the framework may use only the spare CPUs and memory of GPU
             agents. `CellAgent.free` then excludes the CPUs and memory that are set aside for free
             GPUs. See `uses_gpu_surplus`.
+        busy_since: For GPU-capable frameworks, the Unix time at which each agent's oldest GPU task
+            without a time limit started. Agents without such a task are omitted.
     """
 
     agents: Mapping[str, CellAgent]
@@ -111,6 +113,7 @@ class CellView:
     has_tasks: bool = False
     outlook: Outlook = field(default_factory=Outlook)
     gpu_surplus_only: bool = False
+    busy_since: Mapping[str, float] = field(default_factory=dict)
 
     def __iter__(self) -> Iterator[CellAgent]:
         return iter(self.agents.values())
@@ -150,6 +153,7 @@ class Replica:
 
     def __init__(self) -> None:
         self._agents: dict[str, CellAgent] = {}
+        self._busy_since: dict[str, float] = {}
         self._snapshot = cell.Snapshot()
         self._outlook = Outlook()
         self._view: CellView | None = None
@@ -160,7 +164,7 @@ class Replica:
     def apply(self, update: cell.Update) -> None:
         """Apply an update from a CELL event."""
         if update.HasField("snapshot"):
-            self._agents, self._outlook = {}, Outlook()
+            self._agents, self._busy_since, self._outlook = {}, {}, Outlook()
             self._snapshot.CopyFrom(update.snapshot)
         for agent_id in update.removed:
             self._agents.pop(agent_id, None)
@@ -205,6 +209,9 @@ class Replica:
             agents[agent_id] = CellAgent._make(
                 (*old[:-5], claimable, version, held, old.network, old.drain_deadline_s)
             )
+        for agent_id in (*update.agent_ids, *update.removed) if self._busy_since else ():
+            self._busy_since.pop(agent_id, None)
+        self._busy_since.update(update.busy_since)
         self._revision += 1
         self._view = None
 
@@ -223,5 +230,6 @@ class Replica:
                 snapshot.tasks,
                 self._outlook,
                 snapshot.gpu_surplus_only,
+                self._busy_since.copy(),
             )
         return self._view

@@ -47,8 +47,8 @@ class Need:
             work of equal priority.
         preemptible: Whether the tasks will have a low `revocation_cost`. Such tasks share resources
             with the user's other frameworks, instead of being served oldest first.
-        surge: Whether the tasks replace service instances that are still running. Only masters of
-            release 0.4.0 treat such tasks differently.
+        surge: Whether the tasks replace service instances that still run or have just ended. Within
+            the user's fair share, such tasks may take free resources that other work has booked.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.

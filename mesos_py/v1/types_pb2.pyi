@@ -4699,8 +4699,8 @@ class Request(_message.Message):
     preemptible: _builtins.bool
     """The tasks will have a low `revocation_cost`, as the workers of an engine do."""
     surge: _builtins.bool
-    """The units replace instances of a service that still run, as in a rolling update. Only masters of
-    release 0.4.0 treat such units differently.
+    """The units replace instances of a service that still run or have just ended. Within the user's fair
+    share, they may take free resources that other work has booked.
     """
     same: _builtins.str
     """The name of an attribute, such as "rack". All units of the gang must run on agents that have
@@ -5122,9 +5122,14 @@ class Offer(_message.Message):
     MAX_TASK_DURATION_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
     GPU_SURPLUS_FIELD_NUMBER: _builtins.int
+    BUSY_SINCE_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     gpu_surplus: _builtins.bool
     """The agent has GPUs, and the offer is for what they do not keep. Prefer other agents."""
+    busy_since: _builtins.float
+    """For frameworks with GPU_RESOURCES: the Unix time at which the agent's oldest GPU task without a
+    time limit started. Put similar tasks where this time is earliest, so that other agents drain.
+    """
     @_builtins.property
     def id(self) -> Global___OfferID: ...
     @_builtins.property
@@ -5172,13 +5177,19 @@ class Offer(_message.Message):
         max_task_duration: Global___DurationInfo | None = ...,
         plan: Global___PlanInfo | None = ...,
         gpu_surplus: _builtins.bool | None = ...,
+        busy_since: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "domain", b"domain", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "busy_since", b"busy_since", "domain", b"domain", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "busy_since", b"busy_since", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__busy_since: _TypeAlias = _typing.Literal["busy_since"]  # noqa: Y015
+    _WhichOneofArgType__busy_since: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since"]  # noqa: Y015
     _WhichOneofReturnType__gpu_surplus: _TypeAlias = _typing.Literal["gpu_surplus"]  # noqa: Y015
     _WhichOneofArgType__gpu_surplus: _TypeAlias = _typing.Literal["_gpu_surplus", b"_gpu_surplus"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__busy_since) -> _WhichOneofReturnType__busy_since | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_surplus) -> _WhichOneofReturnType__gpu_surplus | None: ...
 
 Global___Offer: _TypeAlias = Offer  # noqa: Y015

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Final
 
+from master.allocator.placement import busy_since_s
 from master.core.state.address_index import AddressIndex
 from master.core.state.archive import Archive
 from master.core.state.calendar import Calendar
@@ -424,6 +426,13 @@ class Cluster:
         if framework.is_gpu_capable or not self.options.filter_gpu_resources:
             return False
         return self.ledger.agent_kinds.all_have_gpus or framework.info.uses_gpu_surplus
+
+    def busy_since(self, framework: Framework, agent_id: str) -> float | None:
+        """Return an agent's `Offer.busy_since` for a framework, or None."""
+        if not (framework.is_gpu_capable and "gpus" in self.agents[agent_id].total.plain.scalars):
+            return None
+        since_s, known = busy_since_s(self.ledger.tenants(agent_id)), framework.registered
+        return since_s + known.wall_s - known.monotonic_s if math.isfinite(since_s) else None
 
     def count_gpu_agent(self, agent_id: str, has_gpus: bool | None, now: Now) -> None:
         """Record whether an agent has GPUs, or that it has left the cluster if `has_gpus` is None.

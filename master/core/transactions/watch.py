@@ -32,7 +32,7 @@ _NO_OUTLOOK: Final = Outlook()
 
 # Watchers that keep up get the same rows, which are encoded once.
 # The key is (tasks, viewer, agent IDs).
-_EncodedRows: TypeAlias = dict[tuple[bool, str | None, tuple[str, ...]], cell.Update]
+_EncodedRows: TypeAlias = dict[tuple[bool, bool, str | None, tuple[str, ...]], cell.Update]
 
 
 def gate_for(c: Cluster, framework: Framework, role: str, now: Now) -> ClaimGate:
@@ -180,7 +180,7 @@ def _send_update(
     if described:
         _describe(c, framework, described, update, now)
         watcher.known.update(described)
-    key = watcher.tasks, _viewer(framework, watcher), tuple(present)
+    key = watcher.tasks, framework.is_gpu_capable, _viewer(framework, watcher), tuple(present)
     if (rows := encoded.get(key)) is None:
         rows = encoded[key] = cell.Update()
         _add_rows(c, framework, watcher, present, rows)
@@ -306,6 +306,9 @@ def _add_rows(
     free = [ledger.unallocated(agent_id) for agent_id in agent_ids]
     sees_all, disclosure = _viewer(framework, watcher) is None, Disclosure.to(c, framework)
     fill_table(update.free, free if sees_all else list(map(disclosure.resources, free)))
+    for agent_id in agent_ids if framework.is_gpu_capable else ():
+        if (since := c.busy_since(framework, agent_id)) is not None:
+            update.busy_since[agent_id] = since
     if not watcher.tasks:
         return
     resources = []

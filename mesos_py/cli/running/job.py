@@ -23,6 +23,7 @@ from mesos_py.model.image_digests import (
     digest_conflict,
     pin,
 )
+from mesos_py.model.packing import joins_long_tasks
 from mesos_py.model.stopping import DEFAULT_GRACE_S, DEFAULT_KILL_MODE, Notice, ordered_stop
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
@@ -134,6 +135,11 @@ class Spec:
     def hard_limit_s(self) -> float | None:
         """The run time at which an instance gets SIGKILL. The master schedules with this limit."""
         return None if self.time_limit_s is None else self.time_limit_s + self.grace_s
+
+    def fit(self, free: Resources, busy_since: float | None) -> tuple[float, ...]:
+        """Return a key that sorts the agents to fill first. See `Offer.busy_since`."""
+        is_long = joins_long_tasks(self.each, self.time_limit_s) and not self.is_gang
+        return busy_since if is_long and busy_since else math.inf, *best_fit(free)
 
     @property
     def is_interactive(self) -> bool:
@@ -447,8 +453,11 @@ class Job:
         return self.maintenance.excludes(agent_id, offer.hostname, period, self.wall_s())
 
     def _pack(self, capacities: list[OfferCapacity], reserved: bool, stay: int) -> None:
-        # The agent ID breaks ties, so that separate `run` commands choose the same agent.
-        for each in sorted(capacities, key=lambda c: (best_fit(c.remaining), c.agent_id)):
+        def key(each: OfferCapacity) -> tuple[tuple[float, ...], str]:
+            # The agent ID breaks ties, so that separate `run` commands choose the same agent.
+            return self.spec.fit(each.remaining, each.offer.busy_since), each.agent_id
+
+        for each in sorted(capacities, key=key):
             while self._assign_one(each, reserved, stay):
                 pass
 

@@ -334,7 +334,8 @@ class SharedPlacement:
                 fit=lambda each: best_fit(rooms[each]),
             )
         else:
-            order = sorted(slots, key=lambda each: (tiers[each], best_fit(rooms[each]), each))
+            fits = {each: job.spec.fit(rooms[each], view.busy_since.get(each)) for each in slots}
+            order = sorted(slots, key=lambda each: (tiers[each], fits[each], each))
         # Keep only as many agents as the instances need. Skip this if the instances avoid different
         # agents, because a retry might avoid every agent in the shortened list.
         if len(job.groups()) <= 1:
@@ -342,6 +343,7 @@ class SharedPlacement:
         offers = [offer_of(view.agents[each], rooms[each]) for each in order]
         for offer, agent_id in zip(offers, order, strict=True):
             offer.gpu_surplus = view.is_surplus(view.agents[agent_id])
+            offer.busy_since = view.busy_since.get(agent_id, 0)
         for answer in job.on_offers(offers, limit):
             for task in answer.tasks:
                 self._open.append(task.task_id.value)

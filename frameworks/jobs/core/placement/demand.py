@@ -116,6 +116,8 @@ def declare(s: State, framework: Framework) -> None:
             if not own:
                 size = want.version.spec.task.size
                 reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
+    if restarting := {job.name for job, _ in framework.vacancies}:
+        waiting = [replace(n, surge=n.service and n.name in restarting) for n in waiting]
     waiting += list(_backlog(s, framework, link, waiting))
     held = total_needs(_running(framework, link), _committed(framework, link), _MAX_NEEDS)
     needs = chain(held, _within(waiting, _MAX_NEEDS - len(held)))
@@ -239,10 +241,11 @@ def _running(framework: Framework, link: Link) -> Counter[Running]:
                 groups[attempt.revision].append(attempt)
         for group in groups.values():
             task = job.version_of(group[0]).spec.task
+            key = Running(task.size, is_service=job.type != BATCH)
             if _is_confined(framework, task):
-                running.update(Running(task.size, agent_id=each.agent_id) for each in group)
+                running.update(key._replace(agent_id=each.agent_id) for each in group)
             else:
-                running[Running(task.size)] += len(group)
+                running[key] += len(group)
     return running
 
 

@@ -19,6 +19,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
+from mesos_py.model.packing import joins_long_tasks
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
@@ -314,7 +315,9 @@ class Placer:
         """Return a key that sorts the preferred agents first."""
         attributes, free = self._room.attributes(agent), self._room.free(agent)
         counts = [self._staying[key, attributes.get(key)] for key in self._spread]
-        fit: tuple[int, ...] = best_fit(free)
+        fit: tuple[float, ...] = best_fit(free)
+        if joins_long_tasks(self._task.size, self._limit_s):
+            fit = self._room.view.busy_since.get(agent.id, math.inf), *fit
         if counts and "gpus" not in self._task.size.scalars:
             fit = (-fit[-1],)
         return *self._last_resort(agent), *counts, not free.has_reserved, *fit
