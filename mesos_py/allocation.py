@@ -111,7 +111,7 @@ class Need:
         priority: The rank among the user's own work, highest first.
         service: Whether the tasks are instances of a service.
         preemptible: Whether the tasks will have a low revocation cost.
-        surge: Whether the tasks replace instances of a service that still run.
+        surge: Whether the tasks replace instances of a service that still run or have just ended.
         same: An attribute for which all agents of a gang must have the same value, or "".
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.
@@ -511,7 +511,7 @@ class Queued:
     Attributes:
         count: The number of tasks that wait.
         since_s: When the tasks began to wait.
-        reason: Why the tasks wait, in plain words. The text names no other tenant or its work.
+        reason: Why the tasks wait, in plain words. Names in the text are quoted.
         start_s: When the next task or gang is expected to start, or None if that is unknown.
         is_certain: Whether time limits guarantee `start_s`, which is otherwise an estimate.
         idle: The free scalars that are kept idle for the tasks, in thousandths.
@@ -766,8 +766,8 @@ class Allocator(ABC):
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
         """Return the guaranteed scalars, in thousandths, by framework id (default: empty).
 
-        Nothing is revoked from a framework within its guarantee, except to meet a guarantee that an
-        operator has set.
+        Nothing is revoked from a framework within its guarantee, except preemptible tasks, and to
+        meet a guarantee that an operator has set.
         """
         return {}
 

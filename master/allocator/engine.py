@@ -36,6 +36,7 @@ from master.allocator.scheduler.policy import (
     Ranking,
     least_shares,
 )
+from master.allocator.scheduler.queue import queue_of
 from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.scheduler.shares import Key
 from master.allocator.scheduler.waits import Wait
@@ -468,7 +469,7 @@ class Engine(Allocator):
 
     def queue(self, view: ClusterView, now_s: float) -> Sequence[Queued]:
         waits = [wait for wait in self.scheduler.waits if not wait.is_guess]
-        return reasons.queue(self._recent_pass(view, now_s, waits), waits) if waits else ()
+        return queue_of(self._recent_pass(view, now_s, waits), waits) if waits else ()
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
         """Return a dry run of the scheduling pass, reusing a recent one if the queue is long."""

@@ -17,7 +17,7 @@ from mesos_py.constraints import ANYWHERE
 Rank: TypeAlias = tuple[int, bool]
 ORDINARY: Rank = (0, False)
 # The name of the `Need` under which `mesos_py.cell` declares tasks that it has already launched.
-_RUNNING: Final = "running"
+RUNNING: Final = "running"
 
 
 def needs_in(row: FrameworkRow, role: str) -> list[Need]:
@@ -55,10 +55,10 @@ def unmet(
         # The `Need` named "running" lists tasks that were already launched. If `held` cannot cover
         # them all, one has exited. Any remainder then belongs to the other running tasks, so stop
         # before counting it towards waiting tasks.
-        if not any(pool.values()) or (is_outdated and need.name != _RUNNING):
+        if not any(pool.values()) or (is_outdated and need.name != RUNNING):
             break
         cover(number, need.count)
-        is_outdated |= need.name == _RUNNING and left[number] > 0
+        is_outdated |= need.name == RUNNING and left[number] > 0
     return left
 
 

@@ -8,12 +8,12 @@ applies in `lab/b` instead, and counts only the jobs under `lab/b`.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
 from master.allocator.needs import allocated
-from master.allocator.quantities import ESSENTIAL, Quantities, add
+from master.allocator.quantities import ESSENTIAL, Quantities, add, covers, subtract
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import ClusterView, Need, Tenant
 from mesos_py.model.task_units import UnitLabels
@@ -86,6 +86,21 @@ class UserCaps:
             if jobs_left < _new_jobs(usage, contender, need, count):
                 count, why = jobs_left, job_cap_reason(*cap)
         return count if count >= together else 0, why
+
+    def lacking(self, contender: Contender, need: Need, count: int) -> set[str]:
+        """Return the resources that the user must free for `count` tasks, if that can suffice."""
+        role, left = self._resources_left(contender)
+        wanted = {name: count * m for name, m in need.resources.scalars.items() if name in left}
+        if wanted and not covers(self._policies[role].user_limit, wanted):
+            return set()
+        return set(subtract(wanted, left))
+
+    def stop(self, contender: Contender, tasks: Sequence[Tenant], *, is_job: bool) -> None:
+        """Count a task or gang of the contender's user and role as ended."""
+        for usage in self._usages_of(contender):
+            usage.jobs -= is_job
+            for task in tasks:
+                add(usage.held, task.resources.scalars, -1)
 
     def take(self, contender: Contender, need: Need, count: int) -> int:
         """Count as many of `count` tasks as started as the caps allow, and return their number."""

@@ -84,11 +84,9 @@ def outlook(entry: Row, now_s: float) -> str:
         return str(entry["reason"])
     if entry["state"] == "deferred":
         return f"deferred until {local_time(start_s)}"
-    if start_s <= now_s:
-        return "is about to start"
-    return (
-        f"starts in {'at most' if entry['start_is_certain'] else 'about'} {span(start_s - now_s)}"
-    )
+    if not entry["start_is_certain"]:
+        return f"starts in about {span(max(1, start_s - now_s))} (a guess, without time limits)"
+    return "is about to start" if start_s <= now_s else f"starts in at most {span(start_s - now_s)}"
 
 
 def answer(queue: Row, position: int) -> list[str]:

@@ -48,8 +48,8 @@ MUTATIONS: Final = (
     Mutation(
         "victims may be exactly at their share",
         "scheduler/rights.py",
-        "node.protected_share(name) * SHARE_TOLERANCE",
-        "node.protected_share(name) * 0.9999",
+        "node.excess(name) > lost - sizes[name]",
+        "node.excess(name) >= lost - sizes[name]",
     ),
     Mutation(
         "claimants may be beyond their share",
@@ -66,13 +66,13 @@ MUTATIONS: Final = (
     Mutation(
         "preemptible tasks are not cheap",
         "scheduler/rights.py",
-        "return unit.is_preemptible or is_young",
-        "return is_young",
+        "is_ripe = unit.is_preemptible or is_young",
+        "is_ripe = is_young",
     ),
     Mutation(
         "the fair-share wait never ends",
         "scheduler/rights.py",
-        "self._entitled_s + self._policy.options.fair_share_wait_s",
+        "self._wait.ripe_s(self._model.now_s, patience_s)",
         "math.inf",
     ),
     Mutation(
@@ -90,8 +90,8 @@ MUTATIONS: Final = (
     Mutation(
         "a user's work preempts its equals",
         "scheduler/rights.py",
-        "if unit.rank < wait.rank or (",
-        "if unit.rank <= wait.rank or (",
+        "if task.unit.priority < need.priority or (",
+        "if task.unit.priority <= need.priority or (",
     ),
     Mutation(
         "a guarantee does not preempt",
@@ -132,8 +132,44 @@ MUTATIONS: Final = (
     Mutation(
         "a user's work ignores priorities",
         "scheduler/order.py",
-        "return first, -need.priority, not need.service,",
+        "return first, -need.priority, not (need.service or need.interactive),",
         "return first, 0, False,",
+    ),
+    Mutation(
+        "interactive work waits its turn",
+        "scheduler/order.py",
+        "not (need.service or need.interactive)",
+        "not need.service",
+    ),
+    Mutation(
+        "GPUs do not count in the order",
+        "scheduler/shares.py",
+        "if name not in unfair}",
+        'if name != "gpus"}',
+    ),
+    Mutation(
+        "fragments protect preemptible work",
+        "scheduler/rights.py",
+        "yields = unit.is_preemptible and",
+        "yields = False and",
+    ),
+    Mutation(
+        "preemptible work yields to anyone",
+        "scheduler/rights.py",
+        "return lead > (-_EPSILON if is_earlier else _EPSILON)",
+        "return True",
+    ),
+    Mutation(
+        "a booking ignores old tasks",
+        "scheduler/future.py",
+        "elif task.since_s >= gave_up_s:",
+        "elif task.since_s >= now_s - 60:",
+    ),
+    Mutation(
+        "a booking loses its place",
+        "scheduler/passes.py",
+        "        self._serve_bookings()\n",
+        "",
     ),
     Mutation(
         "no booking",

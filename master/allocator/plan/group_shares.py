@@ -34,10 +34,15 @@ class GroupShares:
 
     def apply(self, survey: Survey) -> None:
         """Replace the shares in one `Book` with what the group-wide shares leave for the book."""
+        # Group-wide shares protect nobody on the hosts that their owner waits for. Otherwise the
+        # owner could not reclaim its hosts for a gang that also needs other agents.
+        waiting = (survey.book.leaf(wait.contender.role).path for wait in self._policy.at_home)
+        is_reclaimed = survey.book.owner in waiting
         others = [each.shares.nodes for each in self._surveys if each is not survey]
         for key, node in survey.shares.nodes.items():
             elsewhere = [nodes[key] for nodes in others if key in nodes]
-            node.protected = _Rest(node.share, partial(self._protected, key, elsewhere))
+            protected = _Rest(node.share, partial(self._protected, key, elsewhere))
+            node.protected = node.protected or node.share if is_reclaimed else protected
             node.share = _Rest(node.share, partial(self._claimable, key, elsewhere))
 
     def _claimable(self, key: Key, elsewhere: Sequence[Node], name: str) -> int:
@@ -123,14 +128,14 @@ class GroupShares:
     def _wanted_at_home(self, survey: Survey, index: int) -> Quantities:
         """Return how much of its own hosts a consumer would use if its running tasks moved there.
 
-        Waiting tasks that fit on those hosts are included.
+        Waiting tasks that can run on those hosts are included.
         """
         book = survey.book
         found = dict(self._held.get(index, {}))
-        for wait, count in self._policy.at_home.items():
+        for wait in (each for each in self._policy.waits if not each.is_guess):
             is_here = self._policy.agents_for(wait) & survey.agents
             if is_here and book.leaf(wait.contender.role).index == index:
-                add(found, wait.size, count)
+                add(found, wait.size, wait.count)
         return least(book.total if index in book.unbounded else found, book.total)
 
     @cached_property

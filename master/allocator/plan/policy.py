@@ -13,7 +13,7 @@ from master.allocator.plan import reasons
 from master.allocator.plan.book import IDLE_OWNER, Book
 from master.allocator.plan.group_shares import GroupShares
 from master.allocator.plan.survey import Retargeting, Survey, agents_of
-from master.allocator.quantities import Quantities, add, covers, dominant, scaled
+from master.allocator.quantities import Quantities, add, covers, dominant, scaled, subtract
 from master.allocator.roles import Contender
 from master.allocator.scheduler.policy import Cause, Policy, Pool, Spent, Terms
 from master.allocator.scheduler.shares import Node
@@ -126,6 +126,11 @@ class PlanPolicy(Retargeting):
             return True
         if self._rules.order == "no-share-reclaim":
             return False
+        if self.is_served_at_home(self._book(pool), wait):
+            # The demand in this pool excludes the tasks that fit on the consumer's own hosts.
+            own = pool.shares.path(*wait.contender.pair)[-1]
+            if not covers(subtract(own.want, own.held), wait.size):
+                return False
         if victim.key.kind != "consumer":
             return True
         if not rounds_up and self._is_only_rounded_up(pool, wait):

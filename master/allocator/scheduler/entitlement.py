@@ -11,15 +11,16 @@ from master.allocator.scheduler.waits import Wait
 
 def units_within_share(policy: Policy, wait: Wait) -> int:
     """Return how many more tasks of `wait` fit in the user's fair share, over all agent pools."""
-    count = 0
-    for pool in {each.group: each for each in _pools(policy, wait)}.values():
+    by_group: dict[str, int] = {}
+    for pool in _pools(policy, wait):
         path = pool.shares.path(*wait.contender.pair)[:-1]
         # Skip the top levels of the share tree that have only one node, because nothing competes
         # there.
         parents = (pool.shares.root, *path)
         top = next((n for n, each in enumerate(parents[:-1]) if len(each.children) > 1), -1)
-        count += path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
-    return count
+        count = path[-1].units_within_share(wait.size) or _is_rounded_up(path[top:], wait)
+        by_group[pool.group] = max(count, by_group.get(pool.group, 0))
+    return sum(by_group.values())
 
 
 def is_entitled(policy: Policy, wait: Wait, count: int) -> bool:

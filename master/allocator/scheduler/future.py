@@ -18,14 +18,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from operator import attrgetter
 from typing import Final, NamedTuple
 
+from master.allocator.holds import kept_from_cpu_work
 from master.allocator.placement import beside_gpus
 from master.allocator.quantities import (
     Quantities,
     add,
-    dominant,
     least,
     scaled,
     subtract,
@@ -85,7 +84,8 @@ class Booker:
             if agents & mask:
                 verdict.ahead, mask = verdict.ahead or booking, mask & ~agents
         is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES
-        if mask | self._small_agents == self._small_agents and not wait.keeps_booking:
+        is_collecting = wait.keeps_booking and not wait.is_small
+        if mask | self._small_agents == self._small_agents and not is_collecting:
             # Behind a small task, only a larger task books, and only if it is next for its user.
             if self.is_smallest_waiting(wait):
                 self._small_owners.add(wait.contender.owner)
@@ -107,7 +107,10 @@ class Booker:
         search = self._soonest(mask, wait, wait.gave_up_s)
         is_wide = len(search.bookings) > 1 or (search.bookings and search.is_for_rule)
         if is_wide and search.is_guess:
-            lapses_s = min(wait.booked_s, model.now_s) + _LAPSE_S
+            # A later attempt lasts as long as the wait before it, and so outlasts any finite task.
+            booked_s = min(wait.booked_s, model.now_s)
+            waited_s = booked_s - wait.since_s if wait.gave_up_s > -math.inf else 0.0
+            lapses_s = booked_s + max(_LAPSE_S, waited_s)
             if lapses_s <= model.now_s:
                 search, verdict.gives_up = self._soonest(mask, wait, model.now_s), True
             else:
@@ -133,6 +136,8 @@ class Booker:
             self._by_agents.append((model.policy.reach.mask_of(agents), first))
         else:
             self._by_agents.append((mask, first))
+            for booking in search.bookings:
+                _keep_gpu_parts(booking, model.site(booking.agent_id))
         verdict.keeps_booking = True
         model.book(search.bookings)
 
@@ -145,16 +150,27 @@ class Booker:
         for area in areas:
             agent_ids = self._vacancies.sample(model.policy.reach, area, wait.agents, size)
             sites = model.sites_for(wait, agent_ids)
-            releases = sorted(_releases(model, sites, gave_up_s), key=attrgetter("at_s"))
+            releases = sorted(
+                _releases(model, wait, sites, gave_up_s), key=lambda r: (r.at_s, -r.task.since_s)
+            )
             kinds = {each.is_guess for each in releases} or {False}
             searches += (_Search(model, wait, sites, releases, is_guess=each) for each in kinds)
         return min(searches, key=lambda each: (each.run(), each.is_guess))
 
 
+def _keep_gpu_parts(booking: Booking, site: Site) -> None:
+    """Add what the free GPUs keep to a booking for work without GPUs.
+
+    A GPU task then gets only its own GPUs' part. With more, it would use up the booked surplus.
+    """
+    kept = kept_from_cpu_work(booking.owner, site.agent, site.spare.get("gpus", 0))
+    parts = {name: milli for name, milli in kept.items() if name != "gpus"}
+    add(booking.kept, least(parts, subtract(site.spare, booking.kept)))
+
+
 def _is_smallest(model: Model, wait: Wait, others: Iterable[Resources]) -> bool:
-    """Compare a task with `others` by its GPUs, or else by its dominant resource."""
-    size, total = wait.size, model.policy.view.cluster_total()
-    name = max(size, key=lambda each: (each == "gpus", dominant({each: size[each]}, total)))
+    """Return whether none of `others` has less of a single task's main resource."""
+    size, name = wait.size, wait.main_resource(model.policy.view.cluster_total())
     return wait.together == 1 and not any(0 < o.scalars.get(name, 0) < size[name] for o in others)
 
 
@@ -274,7 +290,9 @@ class _Search:
         return booking
 
 
-def _releases(model: Model, sites: Sequence[Site], gave_up_s: float) -> Iterator[_Release]:
+def _releases(
+    model: Model, wait: Wait, sites: Sequence[Site], gave_up_s: float
+) -> Iterator[_Release]:
     """Yield the expected task exits that a booking may wait for.
 
     A task without a time limit is assumed to be halfway through its run. Such a task is left out if
@@ -283,6 +301,9 @@ def _releases(model: Model, sites: Sequence[Site], gave_up_s: float) -> Iterator
     now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
+        # Agents that keep starting tasks always look younger than the booked ones. Without this
+        # minimum, a booking would chase them, and give up what it has collected each time.
+        least_s = 0.0 if agent_id in wait.agents else (now_s - wait.booked_s) / 2
         for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
             if task.short or task.unit.service or (stopped and task in stopped):
                 continue
@@ -291,7 +312,7 @@ def _releases(model: Model, sites: Sequence[Site], gave_up_s: float) -> Iterator
             elif task.since_s >= gave_up_s:
                 # An agent of an older release may not have reported the task's start time.
                 age_s = now_s - task.since_s if task.since_s > -math.inf else 0.0
-                yield _Release(now_s + age_s, True, task, site)
+                yield _Release(now_s + max(age_s, least_s), True, task, site)
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
                 yield _Release(now_s, False, unit.first, site)

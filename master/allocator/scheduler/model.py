@@ -24,6 +24,7 @@ from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import AgentRow, Tenant, Window
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.usable import for_role, take_any
 from mesos_py.resources.vector import EMPTY, total
 
@@ -162,7 +163,12 @@ class Model:
         if not site.has_holds:
             return room
         gpus = max(room.get("gpus", 0), site.unallocated.plain.scalars.get("gpus", 0))
-        room = subtract(room, kept_from_cpu_work(wait.contender, site.agent, gpus))
+        kept, future = kept_from_cpu_work(wait.contender, site.agent, gpus), site.future
+        if future is not None and self.ends_s(wait) > future.start_s:
+            # The booking may keep some of this for the GPUs already.
+            is_for_gpus = future.kept.get("gpus")
+            kept = subtract(kept, subtract(future.kept, {} if is_for_gpus else future.charged))
+        room = subtract(room, kept)
         if in_the_way := self.in_the_way(wait, site):
             if not all(each.role for each in in_the_way):
                 return {}
@@ -206,9 +212,18 @@ class Model:
             add(room := dict(room), site.coming)
         if future is not None and self.ends_s(wait) <= future.start_s:
             add(room := dict(room), future.kept)
+        elif future is not None and not future.owner.gpu_capable:
+            part = kept_for_gpus(site.agent.total.plain.scalars, wait.size.get("gpus", 0))
+            add(room := dict(room), least(part, subtract(future.kept, future.charged)))
         if site.reserved:
             add(room := dict(room), usable_by(wait.contender, site.reserved).scalars)
         return room
+
+    def fits_in_bookings(self, wait: Wait) -> bool:
+        """Return whether the next task or gang fits in what future bookings keep idle."""
+        reach, mask = self.policy.reach, self.policy.agents_for(wait)
+        kept = (b.kept for b in self._futures if b.kept and reach.has(mask, b.agent_id))
+        return sum(times_in(each, wait.size) for each in kept) >= wait.together
 
     def is_declined(self, wait: Wait, site: Site) -> bool:
         """Return whether the framework has declined an offer on this agent that would fit a task.
@@ -309,7 +324,7 @@ class Model:
         borrowed = subtract(kept, site.spare)
         # The task is a backfill if it uses resources that a future booking withholds. It is also a
         # backfill if it fits a role limit only by ignoring such a booking.
-        is_backfill = bool(borrowed)
+        is_backfill = bool(borrowed) and future is not None and self.ends_s(wait) <= future.start_s
         if not borrowed and self.rules.has_rules and self._passed(wait):
             is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
         if site.agent.windows and wait.need.max_task_s:
@@ -325,8 +340,9 @@ class Model:
         self._add(site.spare, subtract(kept, borrowed), -1)
         if future is not None and borrowed:
             self._add(future.kept, borrowed, -1)
-            self._add(future.charged, borrowed, -1)
-            self._charge(future.owner.pair, site, borrowed, -1)
+            uncharged = subtract(future.charged, future.kept)
+            self._add(future.charged, uncharged, -1)
+            self._charge(future.owner.pair, site, uncharged, -1)
         if future is not None and self.ends_s(wait) > future.start_s:
             self._add(future.slack, amounts, -1)
         self._charge(contender.pair, site, amounts, 1)
@@ -343,6 +359,11 @@ class Model:
             bookings.append(booking)
             self._undo.append(bookings.pop)
         return booking
+
+    def count_as_started(self, wait: Wait) -> None:
+        """Add the next task or gang to its user's share, without placing it."""
+        for node in self.policy.pools[0].shares.path(*wait.contender.pair):
+            self._add(node.held, wait.size, wait.together)
 
     def _refusal_before_exit(self, wait: Wait, site: Site) -> str:
         """Return the result of `refusal` as it would be while the stopped tasks still run."""

@@ -49,7 +49,7 @@ class Order:
         children: dict[_Entry, list[_Entry]] = {}
         for item in items:
             contender = item.contender if isinstance(item, Wait) else item
-            since_s = item.since_s if isinstance(item, Wait) else math.inf
+            since_s = max(item.since_s, item.started_s) if isinstance(item, Wait) else math.inf
             *above, framework = shares.path(contender.framework_id, contender.role)
             parent = self._root
             for node in above:
@@ -83,16 +83,15 @@ class Order:
     def _key(self, entry: _Entry) -> tuple[float, ...]:
         if entry.user is None:
             return *self._policy.position(entry.node), entry.since_s
-        item, usage = entry.item, 0.0
-        need = item.need if isinstance(item, Wait) else None
-        if (need is None or need.preemptible) and len(entry.user.children) > 1:
+        wait, usage = entry.item if isinstance(entry.item, Wait) else None, 0.0
+        if (wait is None or wait.need.preemptible) and len(entry.user.children) > 1:
             # If a user has N frameworks, sort those with at least 1/N of the user's usage last.
             # Their new tasks would only be preempted again for the user's other frameworks.
             usage = self._shares.usage(entry.node)
             if usage * len(entry.user.children) < self._shares.usage(entry.user, with_past=False):
                 usage = 0.0
         first = -entry.node.priority if self._policy.ranking.by_priority else 0
-        if need is None:
+        if wait is None:
             return first, 0, True, usage, -math.inf
-        queued_s = entry.since_s if need.queued_s is None else need.queued_s
-        return first, -need.priority, not (need.service or need.interactive), usage, queued_s
+        need = wait.need
+        return first, -need.priority, not (need.service or need.interactive), usage, wait.queued_s

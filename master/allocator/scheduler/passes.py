@@ -18,6 +18,7 @@ from master.allocator.roles import Contender
 from master.allocator.scheduler import topology
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.entitlement import (
+    is_below_share,
     units_within_guarantee,
     units_within_share,
 )
@@ -92,8 +93,15 @@ class Pass:
                 if not self._serve(wait, count, count, is_firm=True):
                     break
         self._count_displaced(1)
+        # `capped` is in each user's order, so this keeps the first entry of each user.
+        for wait in {w.contender.owner: w for w in reversed(self._policy.capped)}.values():
+            self.preemptor.preempt_at_cap(wait, self.verdicts[wait])
         self._serve_reservations()
         self._serve_guarantees()
+        for wait in (each for each in self._unserved() if each.need.surge):
+            # A service that restarts an instance must not lose the room to a booking.
+            if (count := units_within_share(self._policy, wait)) and self._placer.fits(wait):
+                self._serve(wait, count, 0)
         self._serve_bookings()
         waiting = {wait.contender for wait in (*self.verdicts, *self._policy.impossible)}
         contenders = self._policy.roster.all_contenders()
@@ -140,15 +148,11 @@ class Pass:
     def _has_room_elsewhere(self, wait: Wait) -> bool:
         """Return whether all remaining tasks of `wait` fit on free, unbooked resources."""
         count = min(self.verdicts[wait].left, _MAX_PLACED)
-        has_room = self._placer.fits(wait, count, self._booked_agents())
+        has_room = self._placer.fits(wait, count, self._placer.booked)
         if has_room:
             # Check again soon, because other tasks may take or book those free resources first.
             self._review_s = self.model.now_s
         return has_room
-
-    def _booked_agents(self) -> set[str]:
-        """Return the agents on which the previous scheduling pass booked a future start."""
-        return {each for wait in self._policy.waits if wait.keeps_booking for each in wait.agents}
 
     def _serve_guarantees(self) -> None:
         """Serve the tasks within a role guarantee or plan ownership, ahead of future bookings."""
@@ -171,11 +175,8 @@ class Pass:
         """Serve the work that has booked a later start, in the order of the bookings."""
         holders = [each for each in self._policy.waits if each.keeps_booking]
         holders.sort(key=attrgetter("booked_s", "turn"))
-        # A small task that is still blocked has collected nothing, so it takes its turn in the
-        # ordinary order. The task must stay ahead of a later booking, though.
-        while holders and holders[-1].is_small and self._booker.is_smallest_waiting(holders[-1]):
-            if self._placer.fits(holders[-1]):
-                break
+        # Only the last bookings can be given up, so that no task falls behind a later booking.
+        while holders and self._returns_to_order(holders[-1]):
             holders.pop()
         # Work that is about to launch on a ready booking stays ahead of newer bookings too.
         ready = [w for w in self._policy.waits if w.ready_s < math.inf and not w.keeps_booking]
@@ -188,6 +189,15 @@ class Pass:
                     self._serve(wait, 1, 0)
             elif not self._hand_over(wait):
                 self._serve(wait, 1, verdict.left, is_firm=True)
+
+    def _returns_to_order(self, wait: Wait) -> bool:
+        """Return whether a booked task is small, and so takes its turn in the ordinary order."""
+        if not (wait.is_small and self._booker.is_smallest_waiting(wait)):
+            return False
+        # An exit lowers its user's share for a moment, which could let that user go first forever.
+        # So once there is room, the order from before the exit holds, unless past usage counts.
+        is_owed = is_below_share(self._policy, wait) and not self._policy.roster.past
+        return not (is_owed and self._placer.fits(wait))
 
     def _hand_over(self, holder: Wait) -> bool:
         """Serve the work that precedes a booking. Return whether that work has taken its place.
@@ -260,7 +270,7 @@ class Pass:
         mark, first = model.mark(), len(model.bookings)
         # Prefer resources that have become free elsewhere, so that the victims can keep running.
         # Skip the agents that are booked for other work.
-        booked = self._booked_agents().difference(wait.agents)
+        booked = self._placer.booked.difference(wait.agents)
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
         if placed < count:
@@ -381,6 +391,7 @@ class Pass:
             # offer there.
             verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
         self._blocked[wait.kind] = verdict
+        verdict.is_kept_out = verdict.is_entitled and self.model.fits_in_bookings(wait)
         if self.preemptor.settings.is_thorough:
             verdict.could_borrow = self.lending.could_borrow(wait, self._placer.fits)
         count, _ = self._bookable.fitting(wait.contender, wait.need, wait.together)

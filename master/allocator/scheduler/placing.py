@@ -5,11 +5,13 @@ Batch work is packed, so that whole agents stay free for large tasks. Services a
 
 from __future__ import annotations
 
+import math
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
+from master.allocator.placement import busy_since_s
 from master.allocator.quantities import covers, times_in
 from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.model import Model, Site
@@ -18,6 +20,7 @@ from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
+from mesos_py.model.packing import joins_long_tasks
 from mesos_py.resources import Resources
 
 # Best fit compares candidate agents in batches of this size, instead of sorting all agents.
@@ -30,6 +33,9 @@ class Placer:
     def __init__(self, model: Model, vacancies: Vacancies) -> None:
         self._model = model
         self._vacancies = vacancies
+        # The agents on which a future booking is collecting resources.
+        holders = (each for each in model.policy.waits if each.keeps_booking and not each.is_small)
+        self.booked = {agent_id for wait in holders for agent_id in wait.agents}
         # Where the search resumes for each `Wait`: the current agent, and the agents not yet tried.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}
         # Two caches that speed up the search. `_full` maps a task size to the agents known to have
@@ -134,9 +140,13 @@ class Placer:
         full = self._full.setdefault(size, set())
         usable, with_gpus = policy.agents_for(wait), policy.reach.with_gpus
         masks = (usable & ~with_gpus, usable & with_gpus) if with_gpus else (usable,)
+        # Keep a promise of free resources stable. After a future booking, choose the best fit.
+        promised = (
+            wait.agents if wait.ready_s < math.inf or wait.paid or not wait.keeps_booking else ()
+        )
         chosen = pools or policy.pools_for(wait.contender)
         for agents in filter(None, (mask & pool.agents for mask in masks for pool in chosen)):
-            known = (each for each in wait.agents if policy.reach.has(agents, each))
+            known = (each for each in promised if policy.reach.has(agents, each))
             others: Iterable[str] | None = self._vacant.get((size, agents))
             if others is None:
                 others = self._find_vacant(size, agents)
@@ -149,17 +159,23 @@ class Placer:
 
     def _best_first(self, wait: Wait, agent_ids: Iterator[str]) -> Iterator[str]:
         model, role = self._model, wait.contender.role
-        # Try agents with upcoming maintenance or advance reservations last, because a task without
-        # a time limit may still be running when that period starts.
+        # Try agents with bookings, upcoming maintenance or advance reservations last, because a
+        # task without a time limit may still be running when they start.
         risky = set() if wait.need.max_task_s else self._agents_with_windows_ahead(role)
+        if not (wait.need.max_task_s or wait.keeps_booking):
+            risky = risky | self.booked
 
-        def fit(agent_id: str) -> tuple[int, ...]:
+        def fit(agent_id: str) -> tuple[float, ...]:
             free = model.spare(agent_id) or self._vacancies.unallocated(model.policy.view, agent_id)
             gpus, cpus = free.get("gpus", 0), free.get("cpus", 0)
+            is_long = (
+                joins_long_tasks(wait.need.resources, wait.need.max_task_s) and not wait.need.gang
+            )
+            since_s = busy_since_s(model.units.tasks_on(agent_id)) if is_long else 0
             if not wait.need.service:
-                return agent_id in risky, gpus, cpus
+                return agent_id in risky, since_s, gpus, cpus
             instances = model.units.members_on(agent_id, wait) if wait.covered else 0
-            return agent_id in risky, instances, gpus, -cpus
+            return agent_id in risky, instances, since_s, gpus, -cpus
 
         while batch := list(islice(agent_ids, _BATCH_SIZE)):
             yield from sorted(batch, key=fit)

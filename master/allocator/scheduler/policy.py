@@ -160,8 +160,21 @@ class Policy:
         self.displaced = self._find_displaced()
         self.caps, self.capped = self.new_caps(), dict[Wait, str]()
         if roster.user_caps:
-            self.waits = [wait for wait in self.waits if self.within_caps(wait, wait.count)]
+            self._apply_caps()
         self.pools = self._make_pools()
+
+    def _apply_caps(self) -> None:
+        """Hold back the work that exceeds a cap, and its user's later work for the same room."""
+        firsts: dict[tuple[str, str], tuple[set[str], str]] = {}
+        for wait in sorted(self.waits, key=lambda w: (w.importance, -w.queued_s), reverse=True):
+            lacking, why = firsts.get(wait.contender.owner, (set(), ""))
+            if not self.within_caps(wait, wait.count) and not lacking:
+                lacking = self.caps.lacking(wait.contender, wait.need, wait.together)
+                why = f"{self.capped[wait]}, and {wait.need.name!r} comes first"
+                firsts[wait.contender.owner] = lacking, why
+            elif lacking & wait.size.keys() and wait not in self.displaced:
+                self.capped.setdefault(wait, why)
+        self.waits = [wait for wait in self.waits if wait not in self.capped]
 
     def new_caps(self) -> UserCaps:
         """Return the usage of capped users, without the instances that a drain displaces."""

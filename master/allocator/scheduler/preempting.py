@@ -6,15 +6,16 @@ import math
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from master.allocator.scheduler import at_cap
 from master.allocator.scheduler.entitlement import is_below_share
 from master.allocator.scheduler.model import Model, Site
-from master.allocator.scheduler.policy import Pool, Spent
+from master.allocator.scheduler.policy import Cause, Pool, Spent
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
-from master.allocator.scheduler.victims import Budget, Search
+from master.allocator.scheduler.victims import Budget, Choice, Search, total_price
 from master.allocator.scheduler.waits import Wait
 from mesos_py.victims import VictimPolicy
 
@@ -108,6 +109,29 @@ class Preemptor:
         self.wake_s = min(self.wake_s, claim.wake_s)
         return placed
 
+    def preempt_at_cap(self, wait: Wait, verdict: Verdict) -> None:
+        """Preempt the user's own work to get below a cap, if the next task or gang then fits."""
+        model, mark, policy = self._model, self._model.mark(), self._model.policy
+        if self.settings.victim_policy is None or wait.need.same:
+            return
+        claim = Claim(model, wait, None, is_round=self.is_round)
+        if units := at_cap.victims_for(model, wait, claim):
+            for unit in (each for each in units if each not in model.stopped):
+                model.stop(unit)
+            freed, mask = (
+                [task.agent_id for unit in units for task in unit.tasks],
+                policy.agents_for(wait),
+            )
+            agent_ids = self._vacancies.sample(policy.reach, mask, freed, _SAMPLE_SIZE)
+            if self._search(wait, verdict, claim, agent_ids, wait.together):
+                verdict.victims += (
+                    Choice(u, None if u.is_leaving else Cause.OWN_WORK, total_price(()))
+                    for u in units
+                )
+            else:
+                model.undo(mark)
+        self.wake_s = min(self.wake_s, claim.wake_s)
+
     def is_hopeless(self, wait: Wait, verdict: Verdict) -> bool:
         """Return whether `wait` has no right to preempt, so `preempt` would skip its search."""
         if wait.paid or not self.is_round or self.settings.is_thorough:
@@ -199,7 +223,7 @@ class Preemptor:
             return (
                 survey.with_cheap_work if survey.yielding and is_below_share(policy, wait) else ()
             )
-        ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
+        ripe_s = wait.ripe_s(model.now_s, policy.options.fair_share_wait_s)
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
         if takes_any_age or verdict.is_guaranteed:
             return survey.agent_ids

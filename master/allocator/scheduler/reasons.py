@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
-from master.allocator.quantities import add, dominant
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
-from mesos_py.allocation import Queued
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
@@ -21,11 +18,11 @@ from mesos_py.resources.vector import milli_text
 def subject(wait: Wait) -> str:
     """Describe the waiting task or gang, for use as the subject of a message."""
     need = wait.need
-    named = f" (need {need.name!r})" if need.name else ""
+    named = f" of {need.name!r}" if need.name else ""
     if need.gang and wait.count > 1:
-        same = f" on one value of {need.same!r}" if need.same and not need.same_is_preferred else ""
-        return f"the gang of {wait.count} x {need.resources}{same}{named}"
-    return f"its next task of {need.resources}{named}"
+        same = f" in one {need.same!r}" if need.same and not need.same_is_preferred else ""
+        return f"the {wait.count} tasks{named} that start together{same}"
+    return f"the next task{named or f' of {need.resources}'}"
 
 
 def describe(done: Pass, wait: Wait) -> str:
@@ -90,6 +87,24 @@ def _never(done: Pass, wait: Wait) -> str:
     return policy.why_never(wait)
 
 
+def summarize(done: Pass, wait: Wait) -> str:
+    """Return the main reason why the tasks of `wait` are waiting, short enough for a table."""
+    verdict, policy = done.verdicts.get(wait), done.model.policy
+    if verdict is None or verdict.victims or not verdict.obstacle or wait in policy.capped:
+        return describe(done, wait)
+    if verdict.obstacle != "nothing-free":
+        return next(_blocked(done, wait, verdict))
+    site = verdict.obstacle_at
+    if site is not None and site.future is not None and site.future.wait is not wait:
+        advice = _backfill_advice(done, wait, site.future)
+        return "; ".join(filter(None, ["what is free is kept for a job ahead of it", advice]))
+    if verdict.ahead is not None:
+        return "waits for the jobs ahead of it"
+    if verdict.future is not None or not policy.options.hold_horizon_s:
+        return "waits for running tasks to end"
+    return "waits for services or long tasks that may never end"
+
+
 def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
     model, site = done.model, verdict.obstacle_at
     if verdict.obstacle == "filtered":
@@ -128,12 +143,13 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         return "it waits for tasks to end, because the master runs with --revocation off"
     users = [pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools]
     capacity = policy.view.cluster_total()
-    share = {n: sum(user.share.get(n, 0) for user in users) for n in wait.size}
     held = {n: sum(user.held.get(n, 0) for user in users) for n in wait.size}
+    groups = {pool.group: user for pool, user in zip(policy.pools, users, strict=True)}.values()
+    share = {n: held[n] + sum(u.share.get(n, 0) - u.held.get(n, 0) for u in groups) for n in held}
     wanted = {n: held[n] + wait.together * milli for n, milli in wait.size.items()}
     # Prefer to report the scarcest resource. A fair share is capped by demand, so the share of a
     # plentiful resource only repeats what the user asked for.
-    scarcest = max(wait.size, key=lambda name: dominant({name: wait.size[name]}, capacity))
+    scarcest = wait.main_resource(capacity)
     exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
     name = next(exceeded, scarcest)
     amounts = f"{name}:{milli_text(share[name])}"
@@ -149,12 +165,14 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         text = "tasks are about to be preempted for it"
         return f"{within}, and {text}" if verdict.is_entitled else text
     if "protected" in verdict.refusals:
-        ripe_s = min(wait.entitled_s, done.model.now_s) + policy.options.fair_share_wait_s
+        ripe_s = wait.ripe_s(done.model.now_s, policy.options.fair_share_wait_s)
         text = f"{within}, but the tasks in its way are not cheap to preempt"
         if ripe_s > done.model.now_s and not (
             verdict.future and verdict.future.is_certain and verdict.future.start_s < ripe_s
         ):
             text += f" until it has waited another {format_duration(ripe_s - done.model.now_s)}"
+    elif "costly" in verdict.refusals:
+        text = f"{within}, but stopping the tasks in its way would lose too much work"
     elif "service" in verdict.refusals:
         text = f"{within}, but batch work leaves a service its minimum of ready instances"
     elif "guaranteed" in verdict.refusals:
@@ -177,7 +195,7 @@ def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
     owner = booking.owner
     who = f"framework {owner.name!r} ({owner.framework_id})"
     if owner is wait.contender:
-        who = f"the framework's own need {booking.wait.need.name!r}"
+        who = f"the same user's {booking.wait.need.name!r}"
     text = f"freed resources are booked for {who}"
     if booking.is_certain:
         left = format_duration(max(1.0, booking.start_s - done.model.now_s))
@@ -190,20 +208,3 @@ def _backfill_advice(done: Pass, wait: Wait, booking: Booking) -> str:
     if left_s < 2 or done.model.ends_s(wait) <= booking.start_s:
         return ""
     return f"with a --time-limit under {format_duration(left_s)}, it could start now"
-
-
-def queue(done: Pass, waits: Iterable[Wait]) -> list[Queued]:
-    """Describe the waiting work, in the order in which the scheduling pass has served it."""
-    found = []
-    for wait in sorted(waits, key=lambda each: (each.booked_s, each.since_s)):
-        entry = Queued(
-            wait.contender.framework_id, wait.need, wait.count, wait.since_s, describe(done, wait)
-        )
-        if (verdict := done.verdicts.get(wait)) and (future := verdict.future):
-            idle: dict[str, int] = {}
-            for booking in (each for each in done.model.bookings if each.wait is wait):
-                add(idle, booking.kept)
-            entry = replace(entry, start_s=future.start_s, is_certain=future.is_certain, idle=idle)
-            entry = replace(entry, idle_since_s=wait.booked_s, waits_for=future.waits_for)
-        found.append(entry)
-    return found

@@ -196,7 +196,9 @@ class Claim:
         is_allowed = (
             is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
         )
-        if is_allowed and self._is_due(unit, pool, wait.since_s if yields else self._entitled_s):
+        if is_allowed and self._is_due(
+            unit, pool, self._entitled_s if self._is_entitled else wait.since_s
+        ):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
 
@@ -319,12 +321,23 @@ class Claim:
         terms = self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
-        is_young = self._model.now_s - unit.since_s < CHEAP_S and not self._has_had_turn(unit)
-        is_ripe = unit.is_preemptible or is_young or self._has_waited()
+        now_s = self._model.now_s
+        is_young = now_s - unit.since_s < CHEAP_S and not self._has_had_turn(unit)
+        is_ripe = unit.is_preemptible or is_young or (self._is_worth(unit) and self._has_waited())
         return is_ripe and (not terms.min_run_s or self._has_come(unit.since_s + terms.min_run_s))
 
+    def _is_worth(self, unit: Unit) -> bool:
+        """Return whether any wait of the claimant can justify the loss of a long task."""
+        task, now_s = unit.first, self._model.now_s
+        is_ending = task.until_s - now_s < now_s - unit.since_s
+        if is_ending or ("gpus" in task.resources.scalars and "gpus" not in self._wait.size):
+            self.obstacles.add("costly")
+            return False
+        return True
+
     def _has_waited(self) -> bool:
-        return self._has_come(self._entitled_s + self._policy.options.fair_share_wait_s)
+        patience_s = self._policy.options.fair_share_wait_s
+        return self._has_come(self._wait.ripe_s(self._model.now_s, patience_s))
 
     def _has_come(self, time_s: float) -> bool:
         """Return whether a victim's protection has expired. If not, wake up at `time_s`."""

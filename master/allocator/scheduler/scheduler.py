@@ -44,7 +44,7 @@ _MANY_AGENTS: Final = 100
 # Above this many waiting tasks, always run the scheduling pass. Checking whether all tasks fit
 # without one would cost as much as the pass itself.
 _MAX_ROOMY_TASKS: Final = 500
-_RANK: Final = attrgetter("rank")
+_RANK: Final = attrgetter("importance")
 _PLACED: Final = (State.READY, State.FREEING)
 
 
@@ -105,7 +105,7 @@ class Scheduler:
         self._on_failure = on_failure
         self._killed_s: Mapping[TaskKey, float] = {}
         self._is_changed = False
-        self._round_s = self._offered_s = -math.inf
+        self._round_s = self._offered_s = self._changed_s = -math.inf
 
     def update(
         self, view: ClusterView, rules: Headroom, now_s: float, *, may_preempt: bool
@@ -123,6 +123,7 @@ class Scheduler:
         is_urgent = self.calendar or self.notices or any(not wait.is_guess for wait in waits)
         if not (self._is_changed or is_due or (self.is_stale and is_urgent)):
             return []
+        self._changed_s = now_s if self._is_changed or self.is_stale else self._changed_s
         before, self.is_stale, self._is_changed = self.calendar, not may_preempt, False
         self.wake_s = min(
             (w.lapsed_until_s for w in self.waits if w.lapsed_until_s > now_s), default=math.inf
@@ -292,10 +293,13 @@ class Scheduler:
         self._remember(done, now_s)
         wake_s = max(done.wake_s, self._round_s)
         has_started = any(each.state in _PLACED for each in self.calendar)
-        if has_started or self.notices or done.preemptor.budget.is_exceeded or wake_s <= now_s:
+        if has_started or self.notices or wake_s <= now_s:
             # Run another pass soon. The allocator must poll, because it gets no event when a
             # framework launches tasks on the whole of an offer.
             wake_s = min(wake_s if wake_s > now_s else math.inf, now_s + self.interval_s)
+        elif done.preemptor.budget.is_exceeded:
+            # Search the next sample of agents, but ever more rarely while nothing changes.
+            wake_s = min(wake_s, now_s + max(self.interval_s, (now_s - self._changed_s) / 16))
         self.wake_s = min(self.wake_s, wake_s, units.next_overdue_s() or math.inf)
 
     def _remember(self, done: Pass, now_s: float) -> None:
@@ -319,6 +323,9 @@ class Scheduler:
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
+            if verdict.is_kept_out != (wait.kept_out_s == math.inf):
+                wait.kept_out_s = math.inf if verdict.is_kept_out else now_s
+                self.wake_s = min(self.wake_s, now_s + self.interval_s)
             is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:

@@ -204,6 +204,7 @@ class Units:
                 kind = (
                     *(pool, task.framework_id, task.role, task.resources, task.unit, task.short),
                     *(task.precedence, task.ready, is_preemptible, is_young, notice),
+                    task.until_s - self._now_s < self._now_s - task.since_s,
                 )
                 if task.since_s <= found.examples.setdefault(kind, task).since_s:
                     found.examples[kind] = task

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.needs import Rank, allocated, unmet
-from master.allocator.quantities import Quantities, add, covers
+from master.allocator.needs import RUNNING, Rank, allocated, unmet
+from master.allocator.quantities import Quantities, add, covers, dominant
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Need, Tenant
@@ -17,6 +18,9 @@ from mesos_py.resources import Resources
 
 # How long the allocator ignores a `Need` after its framework has left booked resources unused.
 LAPSE_S: Final = 300.0
+
+# A booking can prolong `--fair-share-wait` to at most this multiple.
+_MAX_WAITS: Final = 6
 
 # If a framework has many waiting `Need` entries that differ only by name, a scheduling pass
 # examines only this many. Later entries move up as earlier ones start.
@@ -50,7 +54,9 @@ class Wait:
         has_grown: Whether more tasks wait than at the last scheduling pass. If so, the framework's
             earlier declines are ignored.
         since_s: When the master first saw the tasks waiting.
+        started_s: When one of the tasks last started.
         entitled_s: Since when the tasks have been blocked despite being within their fair share.
+        kept_out_s: Until when a booking kept the tasks from idle resources. Infinite while it does.
         paid: The number of waiting tasks for which other tasks were preempted.
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
         freeing: The number of `paid` tasks whose victims have not exited yet.
@@ -74,7 +80,9 @@ class Wait:
     since_s: float
     is_guess: bool = False
     has_grown: bool = True
+    started_s: float = -math.inf
     entitled_s: float = math.inf
+    kept_out_s: float = -math.inf
     paid: int = 0
     preempted_s: float = math.inf
     freeing: int = 0
@@ -113,9 +121,32 @@ class Wait:
         return self.need.priority, self.need.service
 
     @property
+    def importance(self) -> Rank:
+        """The key that orders one user's waiting work, highest first."""
+        return self.need.priority, self.need.service or self.need.interactive
+
+    @property
+    def queued_s(self) -> float:
+        """The time that orders one user's equally important work."""
+        return self.since_s if self.need.queued_s is None else self.need.queued_s
+
+    def main_resource(self, total: Quantities) -> str:
+        """Return "gpus" if a task needs any, and otherwise its dominant resource."""
+        return max(self.size, key=lambda n: (n == "gpus", dominant({n: self.size[n]}, total)))
+
+    @property
     def kind(self) -> Hashable:
         """A key shared by interchangeable requests. If one is blocked, the others are skipped."""
         return self.contender, _kind_of(self.need, self.count)
+
+    def ripe_s(self, now_s: float, patience_s: float) -> float:
+        """Return when the tasks have waited long enough to preempt work that is not cheap.
+
+        A wait beside idle resources is the cost of a booking, which running work should not pay.
+        Such a wait counts only if it is very long, because a booking may never end.
+        """
+        since_s = min(self.entitled_s, now_s)
+        return min(max(since_s, self.kept_out_s) + patience_s, since_s + _MAX_WAITS * patience_s)
 
     def serves(self, task: Tenant) -> bool:
         """Return whether a running task appears to belong to this entry's `Need`."""
@@ -192,7 +223,9 @@ class Waits:
             inputs = contender.needs, dict(held), dict(contender.launched)
             found = known.get(contender)
             if found is None or found.inputs != inputs:
-                found = _Unmet(inputs, _first_waiting(*inputs))
+                found = _Unmet(
+                    inputs, _first_waiting(contender.needs, held, _named(contender, view))
+                )
             self._unmet[contender] = found
             is_away = not (contender.contending or contender.watching)
             for need, count, behind in found.waiting:
@@ -201,6 +234,7 @@ class Waits:
                 if wait is None or now_s > wait.away_s + LAPSE_S:
                     wait, changed = Wait(contender, need, count, 0, now_s), True
                 changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
+                wait.started_s = now_s if count < wait.count else wait.started_s
                 wait.update(need, count, need.count - count)
                 wait.behind = behind
                 wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
@@ -225,6 +259,19 @@ class Waits:
         while (key := (contender, need.name, need.resources, position)) in self._waits:
             position += 1
         return key
+
+
+def _named(contender: Contender, view: ClusterView) -> Mapping[str, int]:
+    """Count a framework's tasks by the name of the `Need` that their labels give.
+
+    If the framework lists its earlier tasks separately, only the tasks launched since then count.
+    """
+    names = {need.name for need in contender.needs}
+    # A `ClusterView` written for an older mesos-py release may lack `tenants_of`.
+    if len(names) < 2 or RUNNING in names or not hasattr(view, "tenants_of"):
+        return contender.launched
+    tasks = (t for t in view.tenants_of(contender.framework_id) if t.role == contender.role)
+    return Counter(t.unit.need for t in tasks if t.unit.need) | Counter(contender.launched)
 
 
 def _first_waiting(

@@ -240,7 +240,8 @@ def _pause_offers(c: Cluster, now: Now) -> None:
 
 
 def _has_limits(c: Cluster) -> bool:
-    return c.plans.plan is not None or any(policy.limit for policy in c.policies.values())
+    limits = (p.limit or p.user_limit or p.user_jobs is not None for p in c.policies.values())
+    return c.plans.plan is not None or any(limits)
 
 
 def _enough_registered(c: Cluster) -> bool:

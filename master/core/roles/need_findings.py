@@ -69,7 +69,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     contender = Contender(framework.framework_id, need.role)
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
-    on_surplus = c.is_kept_to_gpu_surplus(framework) and "gpus" not in wanted.scalars
+    contender.uses_gpu_surplus &= "gpus" not in wanted.scalars
     codes = {agent.agent_id: exclusion(contender, agent, reservations) for agent in agents}
     matching = [a for a in agents if allows(need, a) and contender.allows(a.agent_id, a.host)]
     if not matching:
@@ -94,7 +94,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     if (room := _room(need, allowed, totals)) < _together(need):
         return [f"{what} {_gang(need)}, and the agents that it can use fit only {room}{note}"]
     free = {a.agent_id: usable_by(contender, _free_for(c, framework, a.agent_id)) for a in allowed}
-    why = _why_no_room(need, allowed, free, on_surplus, now)
+    why = _why_no_room(need, allowed, free, contender.uses_gpu_surplus, now)
     return [f"{what} {why}{note}"] if why else []
 
 
@@ -109,6 +109,10 @@ def _why_no_room(
             return f"{wanted}, and there is room for {room} now"
         return _not_free(need.resources, list(free.values()))
     if on_surplus:
+        idle = {agent.agent_id: surplus_of(agent.total, agent.total.plain) for agent in agents}
+        if _room(need, agents, idle) < count:
+            kept = "free GPUs keep half of their agents' CPUs and memory (gpu-only)"
+            return f"{wanted}, but {kept}; {_GPU_REMEDY}"
         free = {agent.agent_id: surplus_of(agent.total, free[agent.agent_id]) for agent in agents}
         if _room(need, agents, free) < count:
             kept = "what is free is kept for the free GPUs of its agents (gpu-only)"

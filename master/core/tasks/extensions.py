@@ -47,9 +47,12 @@ def request(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) 
         c.ledger, now.monotonic_s
     )
     booked: dict[tuple[str, str], float] = {}
+    users = {name: c.user_of(each) or name for name, each in c.frameworks.items()}
     for entry in queue:
         for key in ((each.framework_id, each.task_id) for each in entry.waits_for):
-            if entry.start_s is not None:
+            # Users may delay their own waiting work, unless it keeps resources idle meanwhile.
+            is_own = not entry.idle and users.get(key[0]) == users.get(entry.framework_id)
+            if entry.start_s is not None and not is_own:
                 booked[key] = min(entry.start_s, booked.get(key, math.inf))
     for task, limit_s in wanted.items():
         if _check_possible(c, task, limit_s) and not force:

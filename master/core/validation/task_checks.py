@@ -95,7 +95,7 @@ def check_chargeable(container: Resources, role: str, policies: Mapping[str, Rol
         if (asked := container.plain.scalars.get(name, 0)) >= least:
             continue
         for each in ancestors(role):
-            if each in policies and name in policies[each].limit:
+            if each in policies and name in {*policies[each].limit, *policies[each].user_limit}:
                 reason = (
                     f"must be at least {milli_text(least)}, because every container may use that "
                     f"much and role {each!r} has a limit on {name}"

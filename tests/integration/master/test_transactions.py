@@ -62,7 +62,7 @@ def test_gang_waits_until_all_its_instances_fit(cluster, tmp_path):
     with background(cluster, first, waiting_for(gate)):
         until(lambda: "started" in first.read_text())
         with background(cluster, gang, "--gang", "-n", "4", "echo ran") as process:
-            until(lambda: "waiting for 4 more: the gang of 4 x cpus:1" in gang.read_text())
+            until(lambda: "waiting for 4 more: the 4 tasks of" in gang.read_text())
             assert "ran" not in gang.read_text()
             gate.touch()
             assert process.wait(LIMIT_S) == 0

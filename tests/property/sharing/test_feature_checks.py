@@ -32,7 +32,7 @@ RACKS = Scenario(
 )
 GPUS = Scenario(
     ((8, 16, 4),),
-    (Job("ann", 1, (2, 4, 2)), Job("bob", 4, start_s=9, surplus=True, scheduler="transactions")),
+    (Job("ann", 1, (2, 4, 2)), Job("bob", 6, start_s=9, surplus=True, scheduler="transactions")),
 )
 OWNED = Scenario((LARGE, LARGE), (Job("ann", 8),), (Role("web", hosts=(1,)),), plan=Plan())
 STREAM = Job("ann", 5, MEDIUM, run_s=(210, 250, 290), repeats=True)

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.kit.sharing.generator import FIRST_FEATURE_SEED, QUICK_SEEDS, generate
+from tests.kit.sharing.generator import FIRST_FEATURE_SEED, FIRST_LAB_SEED, QUICK_SEEDS, generate
 from tests.kit.sharing.runner import run
 
 pytestmark = pytest.mark.long
@@ -93,7 +93,12 @@ def test_quick_seeds_break_no_rule_and_reach_every_check():
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "first", [*range(180, 5000, CHUNK), *range(FIRST_FEATURE_SEED + 100, 501_100, CHUNK)]
+    "first",
+    [
+        *range(180, 5000, CHUNK),
+        *range(FIRST_FEATURE_SEED + 100, 501_100, CHUNK),
+        *range(FIRST_LAB_SEED + 50, 1_000_550, CHUNK),
+    ],
 )
 def test_further_seeds_break_no_rule(first):
     assert run_seeds(range(first, first + CHUNK))["kill-has-cause"]

@@ -10,6 +10,7 @@ from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.v1.operator_pb2 import Response
 from mesos_py.v1.types_pb2 import Task
@@ -29,8 +30,13 @@ def preview(
     The check for room ignores placement rules and role limits.
     """
     agent_id = agent.agent_info.id.value
-    here = [t for t in tasks if t.agent_id.value == agent_id and not is_terminal(t.state)]
-    free = [_free(a) for a in agents if a.active and a.agent_info.id.value != agent_id]
+    live = [task for task in tasks if not is_terminal(task.state)]
+    here = [task for task in live if task.agent_id.value == agent_id]
+    others = [a for a in agents if a.active and a.agent_info.id.value != agent_id]
+    rooms = {each.agent_info.id.value: _Room(each) for each in others}
+    for task in (t for t in live if t.agent_id.value in rooms and unit_labels(t.labels).service):
+        room = rooms[task.agent_id.value]
+        room.beside_services = without(room.beside_services, _size(task))
     no_room = (
         f"finds no room elsewhere, so after {duration_text(within_s / 2)} it preempts the cheapest "
         "batch work of users above their share, or else of the owner, for"
@@ -39,8 +45,10 @@ def preview(
     for task in here:
         unit = unit_labels(task.labels)
         limit_s = task.max_completion_time.nanoseconds / 1e9
-        if unit.service and within_s and free:
-            outcome = "moves" if _take(free, task) else no_room
+        if unit.service and within_s and any(r.take(task, preempts=False) for r in rooms.values()):
+            outcome = "moves"
+        elif unit.service and within_s and any(r.take(task, preempts=True) for r in rooms.values()):
+            outcome = no_room
         elif limit_s and within_s and task.launched_time + limit_s <= wall_s + within_s:
             outcome = "waits for the time limit of"
         else:
@@ -58,16 +66,24 @@ def _tasks(count: int) -> str:
     return "1 task" if count == 1 else f"{count} tasks"
 
 
-def _free(agent: Response.GetAgents.Agent) -> Resources:
-    used = Resources.from_proto("used", [*agent.allocated_resources, *agent.allocated_to_others])
-    return without(Resources.from_proto("total", agent.total_resources).plain, used.plain)
+def _size(task: Task) -> Resources:
+    return Resources(Resources.from_proto("resources", task.resources).plain.scalars)
 
 
-def _take(free: list[Resources], task: Task) -> bool:
-    """Deduct a task from the first agent that has room. Return whether there is one."""
-    size = Resources(Resources.from_proto("resources", task.resources).plain.scalars)
-    for number, room in enumerate(free):
-        if room.contains(size):
-            free[number] = room - size
-            return True
-    return False
+class _Room:
+    """What an agent has free, and what it would have free without its batch work."""
+
+    def __init__(self, agent: Response.GetAgents.Agent) -> None:
+        used = [*agent.allocated_resources, *agent.allocated_to_others]
+        self._total = Resources.from_proto("total", agent.total_resources).plain
+        self._free = without(self._total, Resources.from_proto("used", used).plain)
+        self.beside_services = self._total
+
+    def take(self, task: Task, *, preempts: bool) -> bool:
+        """Deduct a service instance if it fits, and return whether it does."""
+        size, room = _size(task), self.beside_services if preempts else self._free
+        if not (room if "gpus" in size.scalars else surplus_of(self._total, room)).contains(size):
+            return False
+        self._free = without(self._free, size)
+        self.beside_services = without(self.beside_services, size)
+        return True

@@ -151,7 +151,7 @@ def test_reason_names_the_cap(make, cap, size, reason):
     h, _ = lab(make, cap, "cpus:8")
     submit(h, size=size)
     h.cycle()
-    assert h.why("f") == [f"its next task of {size}: {reason} (limit)"]
+    assert h.why("f") == [f"the next task of {size}: {reason} (limit)"]
 
 
 @pytest.mark.parametrize(("running", "kind"), [(1, "gang"), (2, "service")])

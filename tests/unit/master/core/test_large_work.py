@@ -16,8 +16,8 @@ def test_large_task_starves_behind_small_ones_unless_resources_are_held_for_it(h
     scene.loop.run()
 
     (start_s,) = large.starts
-    # The stream's next task was blocked first, so it keeps the CPU that `early` frees at 7 s.
-    assert start_s == pytest.approx(17, abs=0.1) if is_held else start_s > 200
+    # The large task goes before the stream's next task, because its user holds less.
+    assert start_s == pytest.approx(11, abs=0.1) if is_held else start_s > 200
 
 
 def large_behind(scene, count, run_s, limit_s=None):
@@ -54,7 +54,7 @@ def test_resources_stay_held_for_a_large_task_after_a_small_task_backfills():
     assert large.starts == [pytest.approx(100, abs=0.1)]
 
 
-def test_resources_held_for_a_large_task_are_released_if_it_stays_blocked_too_long():
+def test_resources_held_for_a_large_task_stay_held_until_it_starts():
     scene = Scene(victims="off")
     large = large_behind(scene, 1, 1000.0)
     small = Queue(scene, "small", 1, 20.0)
@@ -63,4 +63,4 @@ def test_resources_held_for_a_large_task_are_released_if_it_stays_blocked_too_lo
     assert "starts when tasks without a time limit have ended" in large.explained()
     scene.loop.run()
 
-    assert 60 < small.starts[0] < 70
+    assert 1000 <= large.starts[0] < small.starts[0]

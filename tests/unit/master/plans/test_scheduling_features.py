@@ -258,16 +258,16 @@ def test_cpu_work_is_offered_only_the_surplus_of_a_gpu_agent(units):
     hog(h, "a0", ONE_GPU, 2)
     h.framework("cpu", "cpu", **SURPLUS)
     grants = h.allocator.allocate(h.cluster, h.now_s)
-    assert [each.resources for each in grants] == [Resources.parse("cpus:2;mem:200")]
+    assert [each.resources for each in grants] == [Resources.parse("cpus:4;mem:400")]
 
 
 @pytest.mark.parametrize(
     ("owner", "cpu", "count"),
     [
-        ("", "", 2),
+        ("", "", 4),
         ("", "limit = 1", 1),
         ('owned_hosts = ["a0"]', "", 0),
-        ('owned_hosts = ["a0"], lend = true', "borrow = true", 2),
+        ('owned_hosts = ["a0"], lend = true', "borrow = true", 4),
     ],
 )
 def test_need_that_fits_only_the_gpu_surplus_starts_within_the_plans_rules(owner, cpu, count):

@@ -230,7 +230,7 @@ def test_gang_that_cannot_be_completed_causes_no_reclaim(count, per_agent, switc
     cluster.apply(plan_text(EQUALS, f'switch = "{switch}"'))
     cluster.run_for(SETTLE_S)
     assert first.notices == []
-    assert f"the gang of {count} x" in consumer(cluster, "b").reason
+    assert f"the {count} tasks" in consumer(cluster, "b").reason
 
 
 def test_free_capacity_is_held_for_a_gang_during_the_reclaim():

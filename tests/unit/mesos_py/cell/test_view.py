@@ -33,8 +33,8 @@ def test_cell_view_keeps_network_usage_when_only_an_agents_free_resources_change
 @pytest.mark.parametrize(
     ("surplus_only", "free", "expected"),
     [
-        (True, "cpus:52;mem:700;gpus:2", "cpus:36;mem:500;gpus:2"),
-        (True, "cpus:10;mem:700;gpus:2", "mem:500;gpus:2"),
+        (True, "cpus:52;mem:700;gpus:2", "cpus:44;mem:600;gpus:2"),
+        (True, "cpus:6;mem:700;gpus:2", "mem:600;gpus:2"),
         (True, "cpus:52;mem:700", "cpus:52;mem:700"),
         (False, "cpus:52;mem:700;gpus:2", "cpus:52;mem:700;gpus:2"),
     ],

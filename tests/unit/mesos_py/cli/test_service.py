@@ -35,6 +35,8 @@ def looks(monkeypatch, master):
         def monotonic(self):
             return self.now
 
+        time = monotonic
+
         def sleep(self, seconds):
             self.now += seconds
             if steps:
@@ -110,6 +112,7 @@ def test_drain_wait_reports_progress_until_the_agent_is_drained(agent, looks, cl
     assert ended.code == 0
     assert ended.out.splitlines()[-1] == f"drained agent {A0} (host0)"
     assert ended.err.splitlines() == [
+        "note: the drain affects 2 tasks that you may not view",
         "mesos-py drain: waiting: 2 tasks left",
         "mesos-py drain: waiting: 1 task left",
         "mesos-py drain: waiting: executors are still running or terminal status updates are"

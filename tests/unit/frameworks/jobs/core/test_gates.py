@@ -140,7 +140,7 @@ def test_chain_of_batch_jobs_inherits_the_rank_of_its_service(priority, gang):
     world.apply(batch("migrate", after="dump"))
     world.run_for(100)
     assert not world.launches("dump")
-    world.apply(service(after="migrate", priority=priority))
+    world.apply(service(after="migrate", priority=priority + 1))
     world.fail_over()
     world.until(lambda: world.alive("web"), within_s=600)
 
@@ -161,7 +161,7 @@ def test_awaited_batch_jobs_do_not_preempt_each_other():
     world = fill(World(1, 1))
     for name in "ab":
         world.apply(batch(name, "run_s=200"))
-    world.apply(service(after=["a", "b"]))
+    world.apply(service(after=["a", "b"], priority=1))
     world.until(lambda: world.alive("web"), within_s=900)
     assert len(world.launches("a")) == len(world.launches("b")) == 1
 

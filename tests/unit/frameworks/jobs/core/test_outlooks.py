@@ -82,7 +82,7 @@ def test_master_names_the_need_of_a_blocked_job_as_job_status_expects():
     [framework] = c.frameworks.values()
 
     assert world.status("second")["blocked"]
-    assert any("(need 'second')" in each for each in explain.findings(c, framework, world.now()))
+    assert any("task of 'second'" in each for each in explain.findings(c, framework, world.now()))
 
 
 def test_idle_wait_costs_almost_no_rounds_or_calls():

@@ -143,13 +143,13 @@ def test_job_that_may_end_before_maintenance_uses_the_agent_last(fields):
     assert placed(world, batch("second", **fields)) == "h0"
 
 
-def test_system_job_does_not_wait_for_the_surplus_of_a_gpu_agent():
+def test_system_job_also_runs_on_a_gpu_agent():
     world = cluster(4)
     world.add_host(4, "gpus:1")
 
     assert world.deploy(system()) == "complete"
 
-    assert (world.placement(), world.status("logs")["instances"]) == (["h0"], 1)
+    assert (world.placement(), world.status("logs")["instances"]) == (["h0", "h1"], 2)
 
 
 def test_job_without_gpus_uses_only_the_gpu_surplus_and_only_last():
@@ -158,13 +158,13 @@ def test_job_without_gpus_uses_only_the_gpu_surplus_and_only_last():
     assert placed(world, batch("train", gpus=1)) == "h1"
 
     assert placed(world, batch("first", instances=2)) == "h0 h0"
-    assert placed(world, batch(instances=5)) == "h1 h1 h1"
+    assert placed(world, batch(instances=7)) == "h1 h1 h1 h1 h1"
 
     assert "beyond what the free GPUs keep" in world.wait_reason("work")
     world.invariants.on_call = lambda call: calls.append(call.type)
     world.run_for(60)
     assert Call.COMMIT not in calls
-    assert placed(world, batch("more", gpus=1, cpus=4)) == "h1"
+    assert placed(world, batch("more", gpus=1, cpus=2)) == "h1"
 
 
 def test_job_without_gpus_fills_a_gpu_agent_if_the_master_keeps_nothing():

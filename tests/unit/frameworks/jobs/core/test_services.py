@@ -254,12 +254,12 @@ def test_system_job_reports_a_full_agent_and_leaves_another_users_old_tasks_alon
     assert "cpus" in world.wait_reason("logs")
 
 
-def test_system_job_preempts_its_owners_batch_work_on_every_agent():
+def test_system_job_with_a_priority_preempts_its_owners_batch_work_on_every_agent():
     world = World(2)
     world.apply(batch(command="forever", instances=8))
     world.run_for(120)
 
-    assert world.deploy(system()) == "complete"
+    assert world.deploy(system(priority=1)) == "complete"
 
     assert (world.placement("logs"), len(world.alive("work"))) == (["h0", "h1"], 6)
 

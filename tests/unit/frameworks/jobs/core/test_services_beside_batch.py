@@ -81,7 +81,7 @@ def test_system_job_takes_its_place_back_from_a_task_that_slipped_in():
 @pytest.mark.parametrize("fails_over", [False, True])
 def test_lost_instances_preempt_as_many_batch_tasks_as_they_need(fails_over):
     world = World(2, checked=False)
-    world.deploy(service(role="a", instances=4))
+    world.deploy(service(role="a", instances=4, priority=1))
     world.apply(array())
     world.run_for(10)
 
@@ -94,22 +94,41 @@ def test_lost_instances_preempt_as_many_batch_tasks_as_they_need(fails_over):
     assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (4, 0)
 
 
-def test_new_service_and_additional_instances_preempt_their_owners_array():
+@pytest.mark.parametrize("consent", [{"priority": -1}, {"preemptible": True}])
+def test_new_service_and_additional_instances_preempt_an_array_that_allows_it(consent):
     world = World(1, checked=False)
     world.deploy(service(role="a"))
-    world.apply(array())
+    world.apply(array(**consent))
     world.run_for(600)
-
     assert world.deploy(service("new", role="a")) == "complete"
     assert world.deploy(service(role="a", instances=2)) == "complete"
-
     assert (len(killed(world, "work-a")), world.status("work-a")["failures"]) == (2, 0)
 
 
-@pytest.mark.parametrize(("age_s", "priority", "kills"), [(600, 0, 0), (5, 0, 1), (600, -1, 1)])
-def test_update_of_a_ready_service_preempts_only_cheap_or_lower_priority_work(
-    age_s, priority, kills
-):
+def test_new_service_kills_nothing_of_its_owner_and_gets_the_next_free_room():
+    world = World(1, checked=False)
+    world.apply(array())
+    world.run_for(10)
+    world.apply(service(role="a"))
+    world.run_for(3 * 3600)
+    assert (killed(world, "work-a"), world.alive("web")) == ([], [])
+    world.alive("work-a")[0].exit(0)
+    world.until(lambda: world.status()["ready"] == 1, within_s=30)
+
+
+def test_crashed_instance_keeps_its_place_from_a_booking():
+    world = World(1, checked=False)
+    world.deploy(service(role="a"))
+    world.apply(batch("long", "forever", role="b", instances=3))
+    world.apply(batch("wide", "forever", role="b", cpus=3))
+    world.run_for(600)
+    world.alive("web")[0].exit(1)
+    world.until(lambda: len(world.launches("web")) == 2, within_s=5)
+    assert not killed(world, "long")
+
+
+@pytest.mark.parametrize(("age_s", "priority", "kills"), [(600, 0, 0), (5, 0, 0), (600, -1, 1)])
+def test_update_of_a_ready_service_preempts_only_lower_priority_work(age_s, priority, kills):
     world = World(1, checked=False)
     world.deploy(service(role="a"))
     world.apply(array(priority=priority))

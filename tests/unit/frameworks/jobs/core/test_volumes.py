@@ -222,7 +222,7 @@ def test_role_limit_covers_volumes_even_while_they_are_unused():
 
 def test_service_with_a_new_volume_preempts_batch_work_in_a_full_cluster():
     world = World()
-    world.apply(batch(command="run_s=5000", role="shop", instances=20, disk=250))
+    world.apply(batch(command="run_s=5000", role="shop", instances=20, disk=250, priority=-1))
     world.run_for(10)
     assert world.deploy(db("400MB", role="shop", instances=2)) == "complete"
     assert len(copies(world)) == 2

@@ -346,13 +346,11 @@ def test_booking_never_counts_on_the_end_of_a_service():
     assert cpus_of(h.cycle()) == {"f": 2}
 
 
-@pytest.mark.parametrize(("ran_s", "is_booked"), [(10.0, True), (3600.0, False)])
-def test_unit_beyond_its_share_books_only_behind_young_tasks_if_they_have_no_limit(
-    ran_s, is_booked
-):
+@pytest.mark.parametrize("ran_s", [10.0, 3600.0])
+def test_unit_beyond_its_share_books_behind_tasks_of_any_age(ran_s):
     h = half_busy(ran_s)
     h.framework("f", needs=(need("cpus:1", 2),))
-    assert cpus_of(h.cycle()) == ({} if is_booked else {"f": 2})
+    assert cpus_of(h.cycle()) == {}
 
 
 def test_unit_within_its_share_books_behind_old_tasks_without_a_limit():

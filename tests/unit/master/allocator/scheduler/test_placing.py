@@ -7,7 +7,16 @@ import pytest
 
 from master.allocator.scheduler.calendar import State
 from mesos_py.resources import Resources
-from tests.kit.master.revocable import SLOT, RevocableHarness, cluster, hog, need, victims, wants
+from tests.kit.master.revocable import (
+    SLOT,
+    RevocableHarness,
+    cluster,
+    cpus_of,
+    hog,
+    need,
+    victims,
+    wants,
+)
 
 GPU_AGENT = "cpus:8;mem:800;gpus:4"
 ONE_GPU = "cpus:1;mem:100;gpus:1"
@@ -52,11 +61,11 @@ def test_service_is_spread_over_the_agents():
 
 
 @pytest.mark.parametrize(
-    ("busy", "offers"), [(0, []), (2, ["cpus:2;mem:200"]), (4, ["cpus:4;mem:400"])]
+    ("busy", "offers"), [(0, ["cpus:4;mem:400"]), (2, ["cpus:2;mem:500"]), (3, ["cpus:1;mem:550"])]
 )
 def test_cpu_work_is_offered_what_the_free_gpus_do_not_keep(busy, offers):
     h = cluster(GPU_AGENT)
-    hog(h, "a0", ONE_GPU, busy)
+    hog(h, "a0", "cpus:2;mem:50;gpus:1", busy)
     h.framework("f", uses_gpu_surplus=True)
     grants = h.allocator.allocate(h.cluster, h.now_s)
     assert [each.resources for each in grants] == list(map(Resources.parse, offers))
@@ -69,12 +78,12 @@ def test_framework_that_did_not_ask_for_the_surplus_gets_nothing_on_a_gpu_agent(
     assert h.cycle() == []
 
 
-def test_cpu_work_fills_agents_without_gpus_first_and_preempts_nothing_for_the_surplus():
+def test_cpu_work_fills_agents_without_gpus_first_and_then_the_surplus():
     h = cluster(GPU_AGENT, "cpus:3;mem:800")
     hog(h, "a0", ONE_GPU, 2)
     watcher(h, uses_gpu_surplus=True)
     wants(h, 8)
-    assert booked(h) == {"a1": 3, "a0": 2}
+    assert booked(h) == {"a1": 3, "a0": 4}
     assert h.revocations() == []
 
 
@@ -84,8 +93,8 @@ def test_claim_beyond_the_surplus_is_refused():
     watcher(h, uses_gpu_surplus=True)
     gate = h.allocator.claim_gate("f", "*", h.cluster, h.now_s)
     assert gate.excludes("a0") is None
-    assert gate.check("a0", Resources.of(cpus=2), h.cluster.free("a0")) is None
-    assert gate.check("a0", Resources.of(cpus=3), h.cluster.free("a0")).code == "gpu-only"
+    assert gate.check("a0", Resources.of(cpus=4), h.cluster.free("a0")) is None
+    assert gate.check("a0", Resources.of(cpus=5), h.cluster.free("a0")).code == "gpu-only"
 
 
 # ---- Topology ------------------------------------------------------------------------------------
@@ -160,9 +169,9 @@ def scattered(limit_s):
     return h
 
 
-@pytest.mark.parametrize(("limit_s", "agents"), [(3600.0, 4), (math.inf, 2)])
-def test_tasks_with_several_gpus_book_a_bounded_part_of_the_agents_at_once(limit_s, agents):
-    assert list(booked(scattered(limit_s), State.FUTURE).values()) == [1] * agents
+@pytest.mark.parametrize("limit_s", [3600.0, math.inf])
+def test_only_the_first_task_with_several_gpus_books_an_agent(limit_s):
+    assert list(booked(scattered(limit_s), State.FUTURE).values()) == [1]
 
 
 def test_gang_that_needs_all_agents_is_not_overtaken_by_further_tasks_with_several_gpus():
@@ -175,4 +184,4 @@ def test_gang_that_needs_all_agents_is_not_overtaken_by_further_tasks_with_sever
 def test_reserved_gpus_keep_their_cpus_from_work_without_gpus():
     h = cluster("cpus:8;mem:800;gpus(ml):4")
     h.framework("f", uses_gpu_surplus=True)
-    assert h.allocator.allocate(h.cluster, h.now_s) == []
+    assert cpus_of(h.allocator.allocate(h.cluster, h.now_s)) == {"f": 4}

@@ -31,11 +31,11 @@ def why(h, framework_id="f"):
 
 def test_reason_names_the_need_and_counts_the_tasks_that_are_preempted_for_it():
     h = waiting(cost=0.0)
-    assert why(h) == "its next task of cpus:1 (need 'job'): 1 task is being preempted for it"
+    assert why(h) == "the next task of 'job': 1 task is being preempted for it"
     assert why(h).need == "job"
     wants(h, 2, "cpus:1", gang=True)
     h.advance(1.0)
-    assert why(h) == "the gang of 2 x cpus:1: 2 tasks are being preempted for it"
+    assert why(h) == "the 2 tasks that start together: 2 tasks are being preempted for it"
 
 
 def test_reason_for_protected_work_gives_the_remaining_wait_and_suggests_a_guarantee():
@@ -204,11 +204,17 @@ def fragmented(agents, cpus=0.3, cost=0.0, **options):
     return h
 
 
-@pytest.mark.parametrize("cost", [0.0, None], ids=["preemptible", "protected"])
 @pytest.mark.parametrize(("agents", "cpus"), [(10, 0.3), (10, 1.7), (4, 0.3)])
-def test_reason_names_fragmentation_and_promises_no_preemption(agents, cpus, cost):
+def test_fragments_do_not_protect_preemptible_tasks(agents, cpus):
+    h = fragmented(agents, cpus, 0.0)
+    h.round()
+    assert len(victims(h.open)) == (3 if cpus < 1 else 1)
+
+
+@pytest.mark.parametrize(("agents", "cpus"), [(10, 0.3), (10, 1.7), (4, 0.3)])
+def test_reason_names_fragmentation_and_promises_no_preemption(agents, cpus):
     # With four agents, `hog` may lose two tasks, but the need takes three.
-    h = fragmented(agents, cpus, cost, revocation_patience_s=5.0)
+    h = fragmented(agents, cpus, None, revocation_patience_s=5.0)
     for step_s in (0.0, 10.0, 13 * 3600.0):
         h.advance(step_s)
         assert "below theirs, and the free resources are scattered" in why(h)

@@ -348,8 +348,8 @@ def test_unused_guarantee_on_a_busy_cluster_causes_no_extra_revocations(agents, 
 
 
 def test_idle_capacity_set_aside_for_short_tasks_does_not_prevent_revocation():
-    # x keeps its guarantee, half of the agent.
-    assert settle(two_subroles([8], [6], short_share=0.25)) == (4, 2, 2)
+    # The tasks are preemptible, so both get half of the 6 CPUs that long tasks may use.
+    assert settle(two_subroles([8], [6], short_share=0.25)) == (3, 3, 3)
 
 
 def test_revocation_equalizes_roles_despite_an_idle_dedicated_agent():

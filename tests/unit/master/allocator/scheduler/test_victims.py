@@ -294,7 +294,7 @@ def test_cost_of_a_gang_is_the_sum_of_its_members(ran_s, is_gang_chosen):
 
 def test_gang_is_not_preempted_if_its_owner_would_fall_well_below_its_share():
     h = cluster("cpus:8")
-    hog(h, "a0", "cpus:1", 8, gang="g")
+    hog(h, "a0", "cpus:1", 8, gang="g", cost=None, ran_s=1.0)
     h.framework("f", needs=(need("cpus:1", 8),))
     assert h.round() == []
 

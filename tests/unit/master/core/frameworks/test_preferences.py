@@ -65,11 +65,19 @@ def test_empty_offer_filter_has_no_effect(world):
     assert len(framework.offers()) == 1
 
 
-def test_gpu_agents_are_offered_only_to_gpu_capable_frameworks(world):
+def test_gpu_agents_are_offered_only_to_gpu_capable_frameworks_beside_another_agent(world):
     world.agent("gpu", "cpus:4;mem:100;gpus:2")
+    world.agent("cpu", "cpus:4;mem:100")
     plain, able = world.framework("plain"), world.framework("able", capabilities=[GPU])
-    assert plain.offers() == []
-    assert len(able.offers()) == 1
+    assert [each.hostname for each in plain.offers()] == ["cpu"]
+    assert [each.hostname for each in able.offers()] == ["gpu"]
+
+
+def test_any_framework_gets_half_of_an_idle_gpu_agent_if_there_is_no_other_agent(world):
+    plain = world.framework("plain")
+    world.agent("gpu", "cpus:4;mem:100;gpus:2")
+    [offer] = plain.offers()
+    assert {each.name: each.scalar.value for each in offer.resources} == {"cpus": 2, "mem": 50}
 
 
 # ---- UPDATE_FRAMEWORK ---------------------------------------------------------------------------

@@ -4,6 +4,7 @@ import pytest
 
 from master.core import explain
 from master.core.state import owners
+from mesos_py.errors import InvalidValue
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.security.authorization import grants
@@ -157,3 +158,31 @@ def test_the_audit_record_of_a_launch_names_its_role(world):
     world.agent()
     world.login("ann").framework(role="ads").start("t")
     assert (world.audit[-1]["action"], world.audit[-1]["role"]) == ("launch", "ads")
+
+
+def request_cpu(framework, **fields):
+    need = pb.Request(resources=Resources.of(cpus=1).to_proto(), **fields)
+    framework.call(type=Call.REQUEST, request={"requests": [need]})
+    return framework.world.cluster.frameworks[framework.id]
+
+
+def test_needs_do_not_reach_the_allocator_without_the_right_to_run_tasks(world):
+    framework = world.login("ann").framework()
+    withdraw(world, Action.RUN_TASKS)
+    assert request_cpu(framework).needs.rows == ()
+
+
+@pytest.mark.parametrize(
+    ("example", "codes"),
+    [
+        ({"command": {"value": "id"}}, []),
+        ({"command": {"value": "id", "user": "root"}}, ["forbidden"]),
+        ({"name": "no command"}, [InvalidValue.code]),
+    ],
+)
+def test_need_is_refused_like_its_example_which_is_not_kept(world, example, codes):
+    framework = world.login("ann").framework()
+    record = request_cpu(framework, example=example)
+    assert [each.code for each in framework.refusals()] == codes
+    assert len(record.needs.rows) == 1 - len(codes)
+    assert not any(each.HasField("example") for each in record.requests)

@@ -71,9 +71,11 @@ def test_gang_counts_only_the_agents_with_one_value_of_its_attribute(world):
 def test_framework_on_the_gpu_surplus_is_told_what_the_free_gpus_keep():
     world = World()
     world.agent("gpu", "cpus:8;mem:4096;gpus:2")
+    world.agent("cpu", "cpus:1;mem:4096")
     info = {"uses_gpu_surplus": True}
-    assert "kept for the free GPUs" in cause(world, info=info)
+    assert "only GPU-capable frameworks" in cause(world, "cpus:2")
+    assert "--no-filter-gpu-resources" in cause(world, "cpus:2")
+    text = cause(world, "cpus:5", info=info)
+    assert "free GPUs keep half" in text
+    assert "--gpus" in text
     assert "only GPU-capable frameworks" in cause(world, "gpus:1", info=info)
-    assert "only GPU-capable frameworks" in cause(world)
-    assert "--gpus" in cause(world, info=info)
-    assert "--no-filter-gpu-resources" in cause(world)

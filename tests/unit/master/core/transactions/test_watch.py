@@ -48,7 +48,8 @@ def test_gpu_agents_are_offered_to_all_frameworks_if_the_gpu_filter_is_off():
     for is_filtered in (True, False):
         world = World(Options(filter_gpu_resources=is_filtered))
         world.agent("g", "cpus:2;mem:1024;gpus:2")
-        assert bool(world.framework().offers()) != is_filtered
+        world.agent("c", "cpus:2;mem:1024")
+        assert len(world.framework().offers()) == (1 if is_filtered else 2)
 
 
 def test_empty_cluster_yields_an_empty_cell_snapshot():

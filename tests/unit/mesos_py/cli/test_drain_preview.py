@@ -1,0 +1,58 @@
+"""What `drain` says before it begins."""
+
+import pytest
+
+from mesos_py.cli.commands.maintenance.drain_preview import preview
+from mesos_py.model.task_units import UnitLabels
+from mesos_py.resources import Resources
+from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import types_pb2 as pb
+from tests.unit.mesos_py.cli import fake_master as fake
+
+
+def task(name, agent_id, cpus, *, service=False, **fields):
+    made = pb.Task(name=name, state=pb.TASK_RUNNING, agent_id={"value": agent_id}, **fields)
+    made.resources.extend(Resources.of(cpus=cpus).to_proto())
+    UnitLabels(service=name * service).add_to(made)
+    return made
+
+
+def lines(*tasks):
+    agents = [
+        op.Response.GetAgents.Agent(
+            agent_info={"id": {"value": name}},
+            active=True,
+            total_resources=Resources.of(cpus=8, gpus=2).to_proto(),
+            allocated_resources=[r for t in tasks if t.agent_id.value == name for r in t.resources],
+        )
+        for name in "ab"
+    ]
+    return list(preview(agents[0], agents, tasks, 900, 0))
+
+
+@pytest.mark.parametrize(
+    ("other", "outcome"),
+    [
+        (task("train", "b", 1), "moves"),
+        (task("train", "b", 2), "finds no room"),
+        (task("db", "b", 2, service=True), "stops"),
+    ],
+)
+def test_service_moves_preempts_or_stops_depending_on_the_other_agent(other, outcome):
+    [line] = lines(task("web", "a", 3, service=True), other)
+    assert line.startswith(f"the drain {outcome} ")
+    assert line.endswith("1 task: web (1)")
+
+
+def test_batch_task_is_stopped_unless_its_limit_ends_in_time():
+    short = task("short", "a", 1, max_completion_time={"nanoseconds": 600 * 10**9})
+    assert lines(task("long", "a", 1), short) == [
+        "the drain stops 1 task: long (1)",
+        "the drain waits for the time limit of 1 task: short (1)",
+    ]
+
+
+def test_dry_run_drains_nothing(master, cli):
+    master.agents.append(fake.agent(0))
+    assert cli("drain", "host0", "--dry-run").out == "the drain stops nothing\n"
+    assert op.Call.DRAIN_AGENT not in {call.type for call in master.calls}
