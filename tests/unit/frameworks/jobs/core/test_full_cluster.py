@@ -124,3 +124,16 @@ def test_gpu_task_without_a_limit_joins_the_oldest_such_task(limit, host):
     world.apply(batch("new", "forever", gpus=1, **limit))
     world.run_for(5)
     assert world.placement("new") == [host]
+
+
+@pytest.mark.xfail(
+    strict=True, reason="each freed GPU keeps half of its CPUs, so twice as many tasks are killed"
+)
+def test_cpu_task_preempts_only_the_gpu_tasks_whose_cpus_it_needs():
+    world = World(0, checked=False)
+    world.add_host(8, "gpus:4")
+    world.apply(batch("sweep", "forever", instances=20, cpus=2, gpus=1))
+    world.run_for(600)
+    world.apply(batch("urgent", "forever", cpus=4, priority=1))
+    world.run_for(120)
+    assert (len(world.alive("urgent")), killed(world, "sweep")) == (1, 2)
