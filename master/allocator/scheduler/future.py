@@ -163,9 +163,14 @@ def _keep_gpu_parts(booking: Booking, site: Site) -> None:
 
     A GPU task then gets only its own GPUs' part. With more, it would use up the booked surplus.
     """
-    kept = kept_from_cpu_work(booking.owner, site.agent, site.spare.get("gpus", 0))
-    parts = {name: milli for name, milli in kept.items() if name != "gpus"}
+    parts = _gpu_parts(booking, site, site.spare)
     add(booking.kept, least(parts, subtract(site.spare, booking.kept)))
+
+
+def _gpu_parts(booking: Booking, site: Site, free: Quantities) -> Quantities:
+    """Return the CPUs and memory that the GPUs in `free` keep from the booked work."""
+    kept = kept_from_cpu_work(booking.owner, site.agent, free.get("gpus", 0))
+    return {name: milli for name, milli in kept.items() if name != "gpus"}
 
 
 def _is_smallest(model: Model, wait: Wait, others: Iterable[Resources]) -> bool:
@@ -283,10 +288,12 @@ class _Search:
         if self.is_for_rule:
             booking.charged = booked
             return booking
-        missing = booked if self.is_guess else subtract(booked, self._freed[site])
+        # Work without GPUs cannot count on the CPUs and memory that the freed GPUs will keep.
+        add(wanted := dict(booked), _gpu_parts(booking, site, self._freed[site]))
+        missing = booked if self.is_guess else subtract(wanted, self._freed[site])
         booking.kept = least(missing, beside_gpus(self._wait.contender, site.agent, site.spare))
         booking.charged = dict(booking.kept)
-        booking.slack = {name: m - booked.get(name, 0) for name, m in self._rooms[site].items()}
+        booking.slack = {name: m - wanted.get(name, 0) for name, m in self._rooms[site].items()}
         return booking
 
 

@@ -83,6 +83,19 @@ def test_cpu_job_is_not_starved_by_gpu_tasks_that_use_all_cpus():
     assert (len(world.alive("prepare")), killed(world, "sweep")) == (1, 0)
 
 
+def test_cpu_job_starts_by_its_booked_time_when_gpu_tasks_end_before_their_limits():
+    world = World(0, checked=False)
+    world.add_host(16, "gpus:4")
+    world.apply(batch("sweep", "forever", user="ann", instances=20, cpus=4, gpus=1, timeout="2h"))
+    world.run_for(600)
+    world.apply(batch("prepare", "forever", user="bob", cpus=4))
+    for task in world.alive("sweep"):
+        world.run_for(600)
+        task.exit(0)
+    world.run_for(10)
+    assert (len(world.alive("prepare")), killed(world, "sweep")) == (1, 0)
+
+
 def test_gpu_task_gets_its_part_while_a_large_cpu_job_has_booked_the_agent():
     world = World(0, checked=False)
     world.add_host(16, "gpus:4")
