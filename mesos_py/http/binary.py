@@ -8,7 +8,7 @@ output and to check them on input.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Any, Final, TypeVar
 
@@ -51,10 +51,36 @@ def loads(kind: type[M], data: bytes, where: str = "body") -> M:
     except DecodeError as error:
         reason = f"is not a valid {kind.DESCRIPTOR.name}: {error}"
         raise InvalidValue(where, f"{len(data)} bytes", reason) from None
-    missing = proto2.FindInitializationErrors()
-    if missing:
-        raise InvalidValue(missing[0], "", "is missing")
+    if not proto2.IsInitialized():
+        raise InvalidValue(_first_missing(proto2), "", "is missing")
     return message
+
+
+def _first_missing(message: Any) -> str:
+    """Return the path of the first required field that an uninitialized message lacks."""
+    # Protobuf's `FindInitializationErrors` can crash the process if a map of scalars precedes the
+    # missing field.
+    for field in message.DESCRIPTOR.fields:
+        if is_required(field) and not message.HasField(field.name):
+            return str(field.name)
+    return next(
+        f"{path}.{_first_missing(child)}"
+        for path, child in _children(message)
+        if isinstance(child, Message) and not child.IsInitialized()
+    )
+
+
+def _children(message: Any) -> Iterator[tuple[str, object]]:
+    """Yield the path and value of each submessage and map value."""
+    for field, value in message.ListFields():
+        if field.message_type is None:
+            continue
+        if field.message_type.GetOptions().map_entry:
+            yield from ((f'{field.name}["{key}"]', item) for key, item in value.items())
+        elif is_repeated(field):
+            yield from ((f"{field.name}[{index}]", item) for index, item in enumerate(value))
+        else:
+            yield field.name, value
 
 
 def _fill_required(message: Any) -> None:

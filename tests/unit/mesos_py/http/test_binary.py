@@ -53,12 +53,26 @@ def test_protobuf_loads_parses_a_valid_body() -> None:
             sched.Call(kill=sched.Call.Kill(task_id=pb.TaskID(value="t"), agent_id=pb.AgentID())),
             "kill.agent_id.value",
         ),
+        (
+            sched.Call(request={"requests": [{"attributes": {"rack": "a"}}, {"agent_id": {}}]}),
+            "request.requests[1].agent_id.value",
+        ),
+        (
+            sched.Call(request={"requests": [{"attributes": {"rack": "a"}, "example": {}}]}),
+            "request.requests[0].example.name",
+        ),
     ],
 )
 def test_missing_required_field_error_names_the_field(call: sched.Call, missing: str) -> None:
     with pytest.raises(InvalidValue) as caught:
         binary.loads(sched.Call, call.SerializeToString())
     assert (caught.value.field, caught.value.reason) == (missing, "is missing")
+
+
+def test_missing_required_field_in_a_map_value_is_named_with_its_key() -> None:
+    with pytest.raises(InvalidValue) as caught:
+        binary.loads(pb.RolePolicy, pb.RolePolicy(limits={"cpus": {}}).SerializeToString())
+    assert caught.value.field == 'limits["cpus"].value'
 
 
 @pytest.mark.parametrize("data", [b"\xff", b"{}", b"\x0a\x05ab", b"\x0a" * 1000])
