@@ -104,15 +104,16 @@ def _why_no_room(
     """Explain why tasks cannot start now on agents that are large enough, or return ""."""
     count = _together(need)
     wanted = _gang(need) if count > 1 else str(need.resources)
-    if (room := _room(need, agents, free)) < count:
-        if count > 1:
-            return f"{wanted}, and there is room for {room} now"
-        return _not_free(need.resources, list(free.values()))
     if on_surplus:
         idle = {agent.agent_id: surplus_of(agent.total, agent.total.plain) for agent in agents}
         if _room(need, agents, idle) < count:
             kept = "free GPUs keep half of their agents' CPUs and memory (gpu-only)"
             return f"{wanted}, but {kept}; {_GPU_REMEDY}"
+    if (room := _room(need, agents, free)) < count:
+        if count > 1:
+            return f"{wanted}, and there is room for {room} now"
+        return _not_free(need.resources, list(free.values()))
+    if on_surplus:
         free = {agent.agent_id: surplus_of(agent.total, free[agent.agent_id]) for agent in agents}
         if _room(need, agents, free) < count:
             kept = "what is free is kept for the free GPUs of its agents (gpu-only)"
