@@ -274,7 +274,9 @@ class KillsAreJustified(Check):
     def _check_choice(self, claimant, units, ending):
         """Require that every victim is needed, and that no valid choice is much cheaper."""
         state, causes = self.state, {self._causes[unit[0]] for unit in units}
-        count = min(state.room(claimant, ending | tasks_of(units)), claimant.waiting_units)
+        # An advance reservation overrides guarantees, so its claimant can use all that is freed.
+        room = state.room(claimant, ending | tasks_of(units), headroom=causes != {_RESERVATION})
+        count = min(room, claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
             within = max(self._units_within_share(claimant, x[0].work) for x in units)
             count = min(count, within)
@@ -304,7 +306,8 @@ class KillsAreJustified(Check):
         def is_candidate(unit):
             work = unit[0].work
             if cause == _OWN_RANK:
-                return work.owner == claimant.owner and work.rank <= lowest
+                is_kept = len(work.tasks) <= work.job.min_ready and not claimant.job.min_ready
+                return work.owner == claimant.owner and work.rank <= lowest and not is_kept
             if work.owner == claimant.owner or (cause == _GUARANTEE and work.is_under(role)):
                 return False
             if cause == _RESERVATION and not state.reservation_against(claimant, unit):

@@ -64,12 +64,14 @@ class PausesAreJustified(Check):
         # `_judge` may still reject a share as the cause, so prefer any other cause.
         cause = min(filter(None, causes), key="share".__eq__, default="")
         share = self.shares.low(work.owner)[0]
-        self.cluster.after(_HANDOVER_S, partial(self._judge, unit, cause, share, short))
+        own = [x for x in state.tasks.values() if x.work.owner == work.owner]
+        own = [x for x in own if x in unit or not x.is_paused]
+        self.cluster.after(_HANDOVER_S, partial(self._judge, unit, cause, share, short, own))
 
     def _new_tasks(self, work):
         return {task for task in work.tasks if task.started_s > self.state.now_s - _HANDOVER_S}
 
-    def _judge(self, unit, cause, share, short):
+    def _judge(self, unit, cause, share, short, own):
         """Judge a pause once the master has resumed the units whose turn is over."""
         state, task = self.state, unit[0]
         # Of the owner's units that were paused together, the largest may have been chosen last.
@@ -77,6 +79,8 @@ class PausesAreJustified(Check):
         recent = (x.work for x in paused if x.current_pause_s < 2 * _HANDOVER_S)
         last = max((work.unit_size[0] for work in recent), default=0)
         running = state.usage(task.work.owner, state.paused())[0] + last
+        # The master could not know that an agent would be lost just after the pause.
+        running += sum(x.work.size[0] for x in own if x.host not in state.agents)
         if cause == "share" and running <= share + EPSILON:
             cause = ""
         message = f"no rule lets {short} pause {unit}"

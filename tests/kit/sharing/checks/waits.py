@@ -13,7 +13,7 @@ START_S = 20
 _START = re.compile(r"starts in at most")
 _CAUSE = re.compile(
     r"^the next task of |^the \d+ tasks of |none of the .* match|largest agent has|no agent has"
-    r"|no single agent|fit only|closed to it|no agent is connected"
+    r"|no single agent|fit only|closed to it|no agent is connected|free GPUs keep half"
 )
 
 
