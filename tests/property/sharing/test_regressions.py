@@ -358,6 +358,10 @@ SEEDS = {
     "loan-does-not-open-a-guarantee-on-another-agent": 504980,
     "new-lender-is-not-used-up-by-an-earlier-borrower": 500150,
     "small-lender-is-released-once-a-gang-lends": 500053,
+    "own-priority-spares-a-service-at-its-minimum": 40804,
+    "gang-too-large-for-the-gpu-surplus-is-explained-on-a-busy-cluster": 40822,
+    "reservation-uses-all-that-it-takes-from-a-guarantee": 540059,
+    "lender-is-lost-just-after-its-loan-begins": 540070,
 }
 
 
