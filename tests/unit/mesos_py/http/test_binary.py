@@ -71,7 +71,9 @@ def test_missing_required_field_error_names_the_field(call: sched.Call, missing:
 
 def test_missing_required_field_in_a_map_value_is_named_with_its_key() -> None:
     with pytest.raises(InvalidValue) as caught:
-        binary.loads(pb.RolePolicy, pb.RolePolicy(limits={"cpus": {}}).SerializeToString())
+        binary.loads(
+            pb.RolePolicy, pb.RolePolicy(limits={"cpus": pb.Value.Scalar()}).SerializeToString()
+        )
     assert caught.value.field == 'limits["cpus"].value'
 
 
