@@ -9,7 +9,9 @@ from mesos_py.errors import InvalidValue
 
 Json: TypeAlias = dict[str, Any]
 
-_NAME: Final = re.compile(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*")
+# The principals that can be written in NAME@OWNER.
+OWNER: Final = re.compile(r"[A-Za-z0-9._@-]{1,100}")
+_NAME: Final = re.compile(rf"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*(@({OWNER.pattern})?)?")
 
 
 class FieldWarning(str):

@@ -8,6 +8,7 @@ import json
 import sys
 
 from frameworks.jobs.core.state.store import FORMAT
+from mesos_py.security.authorization.acl_file import parse_acls
 from tests.kit.job_world.definitions import FULL_JOBS, FULL_SERVICE, SECRETS
 from tests.kit.job_world.invariants import SECRET
 from tests.kit.job_world.marathon import FULL_APP, Marathon
@@ -54,6 +55,15 @@ def _busy_world():
         job = {"command": "run_s=1", "cpus": 0.1, "interactive": True}
         controls = {"hold": True, "front": True, "start_at": world.now().wall_s + 3600}
         world.request("POST", "/submissions", {"job": job, "job_name": "held", **controls})
+        world.run_for(1)
+    if FORMAT >= 9:
+        denied = [{"principals": {"values": ["bob"]}, "framework_principals": {"type": "NONE"}}]
+        world.apply(batch("source", paused=True))
+        world.apply(batch("bound", after=["source", "noticed@bob"]))
+        world.delete("source")
+        world.policy.authorizer = parse_acls(json.dumps({"teardown_frameworks": denied}), "acls")
+        world.principal = "bob"
+        world.apply(batch("noticed", paused=True))
         world.run_for(1)
     return world
 

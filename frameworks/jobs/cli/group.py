@@ -65,10 +65,11 @@ for _each in (executing.command, *submission_commands.ALL, *controls.ALL):
 @command.command()
 @click.argument("file", type=click.Path(readable=False, allow_dash=True))
 @click.option("--dry-run", is_flag=True, help="Only show what would change, restart or not fit.")
+@click.option("--owner", metavar="PRINCIPAL", help="Change the existing jobs of this owner.")
 @wait_options()
 @if_version_option
 @with_session
-def apply(session: Session, file: str, dry_run: bool) -> int:
+def apply(session: Session, file: str, dry_run: bool, owner: str | None) -> int:
     """Create or update jobs from TOML.
 
     \b
@@ -93,8 +94,10 @@ def apply(session: Session, file: str, dry_run: bool) -> int:
         raise InvalidValue("--dry-run", True, "cannot be used with --wait")
     requests = job_file.read_requests(file)
     for body, _, _ in requests:
+        body["owner"] = owner
         if unread := job_file.unread_sources(body):
-            job_file.check_sources(unread, _stored_job(session, body["job"]["name"]))
+            name = body["job"]["name"] + (f"@{owner}" if owner else "")
+            job_file.check_sources(unread, _stored_job(session, name))
     if len(requests) == 1:
         return session.finish(_apply(session, requests[0], dry_run))
     if session.if_version:

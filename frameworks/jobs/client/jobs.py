@@ -29,6 +29,7 @@ class JobCalls(DefinitionCalls):
         secret_files: Mapping[str, bytes] | None = None,
         dry_run: bool = False,
         if_version: int | None = None,
+        owner: str | None = None,
     ) -> Change:
         """Create or update a job, and send the local files and secrets that it names.
 
@@ -38,17 +39,18 @@ class JobCalls(DefinitionCalls):
             secret_files: The contents of further secret files, by path in the task.
             dry_run: Report the change without making it.
             if_version: Raise Conflict unless the job is at this version. 0 means a new job.
+            owner: Change this principal's existing job, if several jobs have the name.
         """
         from frameworks.jobs.cli import job_file
 
         request = request_of(job, secret_env, secret_files, is_submission=False)
         if unread := job_file.unread_sources(request.body):
             try:
-                stored = self.export(request.body["job"]["name"])
+                stored = self.export(request.body["job"]["name"] + (f"@{owner}" if owner else ""))
             except NotFound:
                 stored = {}
             job_file.check_sources(unread, stored)
-        post = partial(self._post, "/jobs", if_version=if_version)
+        post = partial(self._post, "/jobs", if_version=if_version, owner=owner)
         reply = self._send(post, request, dry_run=dry_run)
         return build(Change, reply | {"action": "dry_run" if dry_run else "apply"})
 

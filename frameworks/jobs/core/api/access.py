@@ -8,7 +8,7 @@ from typing import Final
 from frameworks.jobs.core.api import volumes
 from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.spec.job import SERVICE, check_label_size
-from frameworks.jobs.core.state import ledger, store
+from frameworks.jobs.core.state import ledger, naming, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
@@ -47,7 +47,7 @@ def is_own(caller: Caller, job: Job) -> bool:
 
 def find(s: State, caller: Caller, name: str) -> Job:
     """Return the job with this name. Raises NotFound if it is missing or hidden from the caller."""
-    job = s.jobs.get(name)
+    job = naming.lookup(s, caller.principal, name)
     if job is None or not may_view(caller, job.current.user):
         if s.rewind.hold:
             raise NotFound("job", name, f"not found; {s.rewind.hold}")
@@ -64,7 +64,7 @@ def find_to_change(s: State, caller: Caller, name: str) -> Job:
 
     A denial goes to the audit log, even if the job is hidden and the caller gets NotFound.
     """
-    if (job := s.jobs.get(name)) is not None:
+    if (job := naming.lookup(s, caller.principal, name)) is not None:
         with concealed(may_view(caller, job.current.user), NotFound("job", name)):
             require_control(caller, job)
     return find(s, caller, name)

@@ -22,6 +22,7 @@ from frameworks.jobs.core.control import (
     versions,
 )
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
@@ -166,7 +167,8 @@ def starts_run(s: State, job: Job, new: Version) -> bool:
     # Run the job if a service depends on it and its current version has not run, as after a
     # rollback. Otherwise the service's next update would keep waiting for that run.
     services = (e for e in s.jobs.values() if e.type != BATCH and e.current.owner == new.owner)
-    if not dependencies.has_run_current(job) and any(job.name in e.spec.after for e in services):
+    awaited = (naming.referent(s, e.current, name) for e in services for name in e.spec.after)
+    if not dependencies.has_run_current(job) and job in awaited:
         return True
     if job.runs[max(job.runs)].state == "succeeded":
         return False
@@ -358,19 +360,20 @@ def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outco
     job.deleting = True
     jobs.stop(s, job, by("deleted", caller))
     others = (each for each in access.visible_jobs(s, caller) if not each.deleting)
-    warnings = [text for each in others for text in _describe_uses(each, job.name)]
+    warnings = [text for each in others for text in _describe_uses(s, each, job)]
     return Outcome(warnings=warnings + volumes.kept(s, job))
 
 
-def _describe_uses(job: Job, name: str) -> Iterator[str]:
-    """Yield a warning for each way in which `job` depends on the job called `name`."""
-    if name in job.spec.after:
+def _describe_uses(s: State, job: Job, used: Job) -> Iterator[str]:
+    """Yield a warning for each way in which `job` depends on the job `used`."""
+    if any(naming.referent(s, job.current, name) is used for name in job.spec.after):
         yield f"job {job.name!r} names this job in after"
     # Check earlier versions too, because their tasks may still start until an update or run ends.
     versions_in_use = [job.current, *(job.versions[run.version] for run in job.active_runs)]
     if job.type != BATCH and job.stable is not None:
         versions_in_use.append(job.stable)
-    if reads := [each for version in versions_in_use for each in version.reads if each.job == name]:
+    reads = [e for v in versions_in_use for e in v.reads if naming.referent(s, v, e.job) is used]
+    if reads:
         template, _, is_required = max(reads, key=lambda each: each.is_required)
         text = f"job {job.name!r} reads this job's endpoints in template {template.name!r}"
         yield text + ", so its new tasks will wait" * is_required

@@ -12,6 +12,7 @@ from frameworks.jobs.core.spec import JobSpec, templates
 from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.spec.job import BATCH, parse_role
 from frameworks.jobs.core.spec.volume import role_for
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
@@ -161,7 +162,7 @@ def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> 
     """
     spec = version.spec
     warnings: list[str] = []
-    planned = {each.spec.name: each.spec.after for each in pending}
+    planned = {each.spec.name: each for each in pending}
     for name in (each for each in spec.after if each not in planned):
         parent = find_parent(s, version, name)
         if parent is None:
@@ -171,16 +172,15 @@ def check_after(s: State, version: Version, pending: Iterable[Version] = ()) -> 
             reason = "is a batch job, but a job with a schedule can wait only for services"
             raise InvalidValue("after", name, reason)
     version.gates = gates_of(s, version)
-    origins = {name: name for name in spec.after}
-    queue = list(origins)
-    while queue:
-        name = queue.pop()
-        if name == spec.name:
-            raise InvalidValue("after", origins[name], f"forms a cycle with {spec.name!r}")
-        for each in planned.get(name, s.jobs[name].spec.after if name in s.jobs else ()):
-            if each not in origins:
-                origins[each] = origins[name]
-                queue.append(each)
+    queue, seen = [(version, "")], set()
+    for child, origin in queue:
+        for name in child.spec.after:
+            if naming.will_refer(s, child, name, version):
+                raise InvalidValue("after", origin or name, f"forms a cycle with {spec.name!r}")
+            parent = naming.referent(s, child, name)
+            if (each := planned.get(name, parent.current if parent else None)) and each not in seen:
+                seen.add(each)
+                queue.append((each, origin or name))
     return warnings
 
 

@@ -11,11 +11,12 @@ from frameworks.jobs.core.control import rights, service_ports
 from frameworks.jobs.core.placement import adoption, ranks, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates import checks as template_checks
-from frameworks.jobs.protocol import FieldWarning
-from mesos_py.errors import Forbidden, InvalidValue
+from frameworks.jobs.protocol import OWNER, FieldWarning
+from mesos_py.errors import Conflict, Forbidden, InvalidValue
 from mesos_py.model.stopping import grace_warning
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -32,16 +33,31 @@ class Proposal(NamedTuple):
     growth: int
 
 
-def job_for(s: State, caller: Caller, spec: JobSpec) -> Job:
-    """Return the existing job with the spec's name, or a new job that is not stored yet.
+def name_to_apply(s: State, caller: Caller, name: str) -> str:
+    """Return the unique name of the job that the caller creates or changes by applying `name`."""
+    job, principal = naming.lookup(s, caller.principal, name), caller.principal
+    if job is None:
+        return name
+    owner = job.current.owner
+    # A job without an owner may be the caller's own, from before the cluster required logins.
+    if owner in (None, principal) or not OWNER.fullmatch(principal or ""):
+        return job.name
+    if access.may_view(caller, job.current.user) and caller.may(Action.TEARDOWN_FRAMEWORKS, owner):
+        return job.name
+    return naming.qualified(name, principal)
 
-    Raises Forbidden if the caller may not edit the existing job.
+
+def job_for(s: State, caller: Caller, spec: JobSpec, name: str = "") -> Job:
+    """Return the existing job with a unique name, or a new job that is not stored yet.
+
+    `name` defaults to the spec's name. Raises Forbidden if the caller may not edit the job.
     """
-    if (job := s.jobs.get(spec.name)) is None:
+    name = name or spec.name
+    if (job := s.jobs.get(name)) is None:
         job_id = adoption.former_id(s, spec.name, caller.principal)
         while not job_id or job_id in s.journal.job_bytes:
             job_id = s.new_id()
-        return Job(job_id, spec.name, spec.type)
+        return Job(job_id, name, spec.type)
     require_editor(caller, job)
     if spec.type != job.type:
         raise InvalidValue(
@@ -86,6 +102,8 @@ def check(
         unowned = build(None, scheduler.default_user)
         version = unowned if changes.is_current(job, unowned) else version
     access.require_launch(s, caller, version)
+    if (twin := s.jobs.get(naming.qualified(spec.name, version.owner), job)) is not job:
+        raise Conflict(f"name: {spec.name!r}: the owner already has the job {twin.name!r}")
     warnings = definitions.check_after(s, version, pending)
     warnings += service_ports.check(s, job, version, pending) + mounts.warnings(s, version)
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
@@ -117,7 +135,7 @@ def install(
 ) -> changes.Outcome:
     """Make a proposal's version the current version of its job."""
     job, version, warnings, _ = proposal
-    s.jobs[job.name] = job
+    naming.add(s, job)
     last_run = job.last_run
     outcome = changes.install(s, caller, job, version, cause, resume=resume)
     outcome.warnings += warnings

@@ -25,8 +25,8 @@ from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
 from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
-from frameworks.jobs.core.state import store
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state import naming, store
+from frameworks.jobs.core.state.records import Job, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
@@ -71,7 +71,7 @@ def handle(
         return _endpoints(s, caller, query_of(query, "job", "port", "after", "format"))
     name, _, action = path.removeprefix("/jobs/").partition(":")
     is_job = path.startswith("/jobs/")
-    own = s.jobs.get(name) if (method, action) in _OPEN_TO_OWNER else None
+    own = naming.lookup(s, caller.principal, name) if (method, action) in _OPEN_TO_OWNER else None
     own = own if own is not None and access.is_own(caller, own) else None
     if is_job and method == "GET" and action in ("", "history", "export"):
         return _read(s, caller, own or access.find(s, caller, name), action, query)
@@ -79,7 +79,7 @@ def handle(
         return _of_type(s, caller, query_of(query, "type")["type"]) if query else _list(s, caller)
     query_of(query)
     if (method, path) == ("POST", "/jobs"):
-        given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user")
+        given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user", "owner")
         return _apply(scheduler, caller, given)
     if (method, path) == ("GET", "/queue") and caller is UNRESTRICTED:
         return queue.listing(s)
@@ -92,9 +92,13 @@ def handle(
     change, keys = _CHANGES[method, action]
     given, job = body_of(body, *keys), own or access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
-        return repeated
+        return repeated | _name(s, caller, job)
     _check_state(job, given, allow_deleting=method == "DELETE" or action == "stop")
     return _finish(s, caller, job, action or "delete", given, change(s, caller, job, given))
+
+
+def _name(s: State, caller: Caller, job: Job) -> Json:
+    return {"name": naming.name_for(s, caller.principal, job)}
 
 
 def _list(s: State, caller: Caller) -> Json:
@@ -106,7 +110,7 @@ def _list(s: State, caller: Caller) -> Json:
     visible = set(access.visible_jobs(s, caller))
     jobs = (j for _, j in sorted(s.jobs.items()) if j in visible or access.is_own(caller, j))
     return {
-        "jobs": [views.summary(s, job) for job in jobs if _is_listed(job)],
+        "jobs": [views.summary(s, job) | _name(s, caller, job) for job in jobs if _is_listed(job)],
         "orphans": [
             {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
             | hints.get(task_id, {})
@@ -125,7 +129,7 @@ def _of_type(s: State, caller: Caller, kind: str) -> Json:
     jobs = (
         j for _, j in named if access.may_view(caller, j.current.user) or access.is_own(caller, j)
     )
-    return {"jobs": [views.summary(s, job) for job in jobs]}
+    return {"jobs": [views.summary(s, job) | _name(s, caller, job) for job in jobs]}
 
 
 def _is_listed(job: Job) -> bool:
@@ -140,7 +144,8 @@ def _is_listed(job: Job) -> bool:
 def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, str]) -> Json:
     if not action:
         limit = number_of(query_of(query, "limit").get("limit", "1000"))
-        return views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
+        status = views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
+        return status | _name(s, caller, job)
     # Check access to each version, because an earlier version may have run as another Unix user.
     visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
     if action == "history":
@@ -169,13 +174,16 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     document, spec, conversions = intake.read(body.get("job"))
     s, body = scheduler.state, body | {"job": document}
     is_dry = fields.boolean("dry_run", body.get("dry_run", False))
-    existing, job = s.jobs.get(spec.name), proposals.job_for(s, caller, spec)
+    name = _applied_name(s, caller, spec.name, body)
+    existing, job = s.jobs.get(name), proposals.job_for(s, caller, spec, name)
     if not is_dry and (repeated := _repeated(job, body)):
         return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
     _check_state(job, body)
     proposal = proposals.check(scheduler, caller, job, spec, body)
     version, warnings = proposal.version, proposal.warnings
     warnings += conversions + intake.doubts(document, spec)
+    if "owner" not in body and version.owner != caller.principal:
+        warnings += _describe_namesakes(s, caller, job)
     is_new = not changes.is_current(job, version)
     details = {
         "created": existing is None,
@@ -189,7 +197,8 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
         run = max(job.runs, default=0) + 1 if changes.starts_run(s, job, version) else None
         others = access.visible_jobs(s, caller) if run else ()
         steps = (e for e in others if e.type == job.type and not (e.stopped or e.spec.paused))
-        if names := [repr(each.name) for each in steps if job.name in each.current.parents]:
+        links = ((each, parent) for each in steps for parent in each.current.parents)
+        if names := [repr(e.name) for e, p in links if naming.will_refer(s, e.current, p, version)]:
             warnings.append(f"if run {run} succeeds, it can start job {', '.join(names)}")
         outcome = Outcome(is_new or job.stopped or run is not None, run, warnings)
         reply = _reply(job, max(job.versions, default=0) + is_new, outcome)
@@ -199,6 +208,20 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     # write has ended.
     reply["warnings"] += adoption.confirm(s, job)
     return reply | details
+
+
+def _applied_name(s: State, caller: Caller, name: str, body: Json) -> str:
+    if "owner" not in body:
+        return proposals.name_to_apply(s, caller, name)
+    wanted = naming.qualified(name, fields.name("owner", body["owner"]))
+    return access.find_to_change(s, caller, wanted).name
+
+
+def _describe_namesakes(s: State, caller: Caller, job: Job) -> list[str]:
+    others = (each for each in access.visible_jobs(s, caller) if each is not job)
+    if not any(short_name(each.name) == job.name for each in others):
+        return []
+    return [f"name: this is the job of {job.current.owner!r}; --owner selects another owner's"]
 
 
 def _check_state(job: Job, body: Json, *, allow_deleting: bool = False) -> None:
@@ -221,7 +244,7 @@ def _finish(s: State, caller: Caller, job: Job, action: str, body: Json, outcome
     if outcome.changed and "request_id" in body:
         changes.remember(s, job, body["request_id"], [number, outcome.run])
     changes.finish(s, caller, job, action, outcome)
-    return _reply(job, number, outcome)
+    return _reply(job, number, outcome) | _name(s, caller, job)
 
 
 def _reply(job: Job, version: int, outcome: Outcome) -> Json:

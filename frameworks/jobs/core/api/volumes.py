@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.placement import volumes
 from frameworks.jobs.core.spec.volume import MAX_VOLUMES, Volume
-from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.volumes import Location
 from mesos_py.base.local_hosts import agent_name
@@ -61,7 +61,8 @@ def consequences(s: State, job: Job, new: Version) -> list[str]:
 
 def kept(s: State, job: Job, in_use: Container[str] = ()) -> list[str]:
     """Return warnings that the job's volumes still hold data, with commands to destroy them."""
-    own = (e for e in s.volumes if e.job == job.name and e.size_mb and e.id not in in_use)
+    name = job.spec.name
+    own = (e for e in s.volumes if short_name(e.job) == name and e.size_mb and e.id not in in_use)
     return _limited([_how_to_destroy(each) for each in own if each.owner == job.current.owner])
 
 

@@ -15,6 +15,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import rollbacks
 from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.security.authorization.actions import Action
@@ -25,7 +26,7 @@ _RECHECK_S: Final = 60.0
 
 def find_parent(s: State, version: Version, name: str) -> Job | None:
     """Return the named job, or None if it is missing or hidden from the version's owner."""
-    parent = s.jobs.get(name)
+    parent = naming.referent(s, version, name)
     if parent is None or not s.owner_of(version).may(Action.VIEW_FRAMEWORKS, parent.current.user):
         return None
     return parent
@@ -37,7 +38,7 @@ def gates_of(s: State, version: Version) -> tuple[str, ...]:
     The type of a missing dependency is unknown, so that dependency is a gate only if the job's
     current version lists it in `gates`.
     """
-    spec, job = version.spec, s.jobs.get(version.spec.name)
+    spec, job = version.spec, naming.job_of(s, version)
     if spec.schedule:
         return spec.after
 
@@ -126,7 +127,8 @@ def _run_problems(s: State, job: Job, run: Run) -> Iterator[tuple[str, str]]:
 
 def watch(s: State, job: Job, name: str) -> None:
     """Wake `job` when the job called `name` changes."""
-    s.dependents.setdefault(name, {})[job] = None
+    parent = naming.referent(s, job.current, name)
+    s.dependents.setdefault(parent.name if parent else name, {})[job] = None
     s.wake(job, s.now_s + _RECHECK_S)
 
 

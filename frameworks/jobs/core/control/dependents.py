@@ -12,6 +12,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import dependencies, parents
 from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 
@@ -27,11 +28,11 @@ def find(s: State, job: Job) -> list[Job]:
     for each in s.jobs.values():
         if each.type == BATCH and each.current.owner == job.current.owner:
             for name in each.spec.after:
-                children[name].append(each)
+                children[naming.referent(s, each.current, name)].append(each)
     found, known = [job], {job}
     for parent in found:
-        found += [each for each in children[parent.name] if each not in known]
-        known.update(children[parent.name])
+        found += [each for each in children[parent] if each not in known]
+        known.update(children[parent])
     return found[1:]
 
 
@@ -61,7 +62,7 @@ def _can_proceed(s: State, job: Job, run: Run) -> bool:
     if parents.hold(s, job, run):
         # A run that has begun may be waiting only for the running tasks of another parent, such as
         # an hourly job. The run can continue when those tasks end.
-        waited_for = (s.jobs.get(each.parent) for each in parents.problems(s, job))
+        waited_for = (naming.referent(s, job.current, e.parent) for e in parents.problems(s, job))
         return run.has_begun and all(each and each.attempts for each in waited_for)
     patience_s = max(parents.period_s(s, job) / 2, _MIN_PATIENCE_S)
     if dependencies.hold(s, job, run):

@@ -17,7 +17,7 @@ from frameworks.jobs.core.control import (
 from frameworks.jobs.core.control.rollout import HasRoom
 from frameworks.jobs.core.control.scaling import FindBlocker
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state import results
+from frameworks.jobs.core.state import naming, results
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
@@ -98,6 +98,7 @@ def _has_expired(s: State, job: Job) -> bool:
 
 
 def _delete(s: State, job: Job) -> None:
+    naming.release(s, job)
     *older, current = job.versions.values()
     history: list[Part] = [*job.runs.values(), *older]
     for each in history:

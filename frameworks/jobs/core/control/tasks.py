@@ -29,7 +29,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import Image, Secret, TaskInfo, TaskProcess
 
 
-def template_of(version: Version) -> TaskInfo:
+def template_of(version: Version, job_name: str = "") -> TaskInfo:
     """Build the TaskInfo that a version's tasks share, without their non-secret variables.
 
     Raises InvalidValue.
@@ -43,7 +43,7 @@ def template_of(version: Version) -> TaskInfo:
         resources=task.size,
         user=task.user,
         kill_grace_s=spec.kill_grace_s,
-        labels={**spec.labels, JOB_LABEL: spec.name},
+        labels={**spec.labels, JOB_LABEL: job_name or spec.name},
         uris=task.uris,
         container=task.container,
         health=task.health.check if task.health else None,
@@ -112,7 +112,7 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     The labels, such as the priority, come from the job's newest definition, even if the tasks run
     an older version.
     """
-    info, spec, run = template_of(want.version), job.spec, want.run
+    info, spec, run = template_of(want.version, job.name), job.spec, want.run
     labels = UnitLabels(job.name, priority=spec.priority, pausable=job.is_pausable(want.version))
     if job.type != BATCH:
         min_ready = max(1, job.instances - spec.update.unavailable)

@@ -24,6 +24,7 @@ def add(s: State, job: Job, version: Version, cause: str, author: str | None) ->
     version.stable, version.uploads = False, version.spec.task.uploads
     s.sweep_frameworks_of(job)
     job.versions[version.number] = version
+    s.index_references(job, version)
     s.save(job, version)
     s.log(job, f"version {version.number}: {cause}" + (f" by {author}" if author else ""))
     prune(s, job)

@@ -15,7 +15,16 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts, runs, scaling, updates
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
-from frameworks.jobs.core.state.records import Account, Attempt, Job, Retry, Run, Version
+from frameworks.jobs.core.state import naming
+from frameworks.jobs.core.state.records import (
+    Account,
+    Attempt,
+    Job,
+    Retry,
+    Run,
+    Version,
+    short_name,
+)
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL, UNKNOWN_VERSION, Orphan
 from frameworks.jobs.core.state.state import State
 from mesos_py.model.job_requests import JOB_LABEL
@@ -46,8 +55,10 @@ def on_reported(s: State, reported: Input.Reported) -> None:
         s.rewind.alive.add(task_id)
         return
     framework.orphans[task_id] = task.agent_id.value
-    s.rewind.orphans.setdefault(labels[JOB_LABEL], {})[task_id] = _parse(reported, parts, labels)
-    if (job := s.jobs.get(labels[JOB_LABEL])) is not None:
+    # Use the short name, because owners may apply their lost jobs again in any order.
+    name = short_name(labels[JOB_LABEL])
+    s.rewind.orphans.setdefault(name, {})[task_id] = _parse(reported, parts, labels)
+    if (job := naming.lookup(s, framework.account.owner, name)) is not None:
         s.wake(job)
 
 
@@ -89,10 +100,10 @@ def _owner(s: State, orphan: Orphan) -> str | None:
 
 def orphans_of(s: State, job: Job) -> list[Orphan]:
     """Return the running orphans that have the job's name and belong to the job's owner."""
-    if job.name not in s.rewind.orphans:
+    if (name := short_name(job.name)) not in s.rewind.orphans:
         return []
     owners = {each.owner for each in job.versions.values()}
-    return [each for each in _named(s, job.name) if _owner(s, each) in owners]
+    return [each for each in _named(s, name) if _owner(s, each) in owners]
 
 
 def former_id(s: State, name: str, owner: str | None) -> str:
@@ -138,7 +149,7 @@ def _add(s: State, job: Job, attempt: Attempt, predecessors: list[Attempt]) -> N
     if retry := job.retries.pop((attempt.run, attempt.revision, attempt.index), None):
         s.erase(job, retry)
     framework, task_id = s.frameworks[attempt.framework_id], attempt.task_id
-    del framework.orphans[task_id], s.rewind.orphans[job.name][task_id]
+    del framework.orphans[task_id], s.rewind.orphans[job.spec.name][task_id]
     job.attempts[task_id], framework.tasks[task_id] = attempt, job
     s.rewind.alive.add(task_id)
     s.save(job, attempt)

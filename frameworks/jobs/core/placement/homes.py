@@ -11,6 +11,7 @@ from functools import cached_property
 
 from frameworks.jobs.core.placement import volumes
 from frameworks.jobs.core.spec.volume import MAX_VOLUMES
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Attempt, Job, Version
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
@@ -42,7 +43,7 @@ class Homes:
 
         There is no record if the volume used to be a cache, or if 0.4.0 stopped the service.
         """
-        job, room = self._s.jobs.get(self._version.spec.name), self._room
+        job, room = naming.job_of(self._s, self._version), self._room
         ended = (each for each in reversed(job.ended if job else []) if each["index"] == index)
         agent = room.view.agents.get(next((each["agent_id"] for each in ended), ""))
         if agent is None or agent.inactive or room.exclusion(self._version.spec.task, agent):
@@ -82,7 +83,7 @@ def record(s: State, job: Job, attempt: Attempt, *, has_run: bool) -> None:
     version = job.version_of(attempt)
     if not (names := version.spec.task.named_volumes):
         return
-    home = volumes.new_location(job, attempt, f"{job.name}/{attempt.index}", version.role)
+    home = volumes.new_location(job, attempt, f"{version.spec.name}/{attempt.index}", version.role)
     home.label, home.used = ",".join(names), has_run
     if (room := s.frameworks[attempt.framework_id].room) is not None:
         home.shares_host = sum(each.hostname == attempt.host for each in room.view) > 1

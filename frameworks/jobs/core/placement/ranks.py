@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from frameworks.jobs.core.control import dependencies
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.volume import DEFAULT_ROLE
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Account, Job, Rank, Version
 from frameworks.jobs.core.state.state import State
 
@@ -87,7 +88,7 @@ def describe_split(s: State, version: Version, inherited: Rank | None = None) ->
     across = (e for e in s.frameworks.values() if {e.account.role, version.role} == roles)
     own = (each for each in across if _have_same_owner(each.account, version.account))
     for job in dict.fromkeys(job for each in own for job in each.tasks.values()):
-        is_rival = job.type == BATCH and job.name not in (spec.name, *spec.after)
+        is_rival = job.type == BATCH and job.spec.name not in (spec.name, *spec.after)
         if is_rival and job.current.role != version.role and rank_of(job) < rank:
             return (
                 f"role: this job in role {version.role!r} has no precedence over your batch job "
@@ -99,7 +100,7 @@ def describe_split(s: State, version: Version, inherited: Rank | None = None) ->
 
 
 def _own_jobs(s: State, job: Job, names: Iterable[str]) -> Iterator[Job]:
-    found = filter(None, map(s.jobs.get, names))
+    found = filter(None, (naming.referent(s, job.current, name) for name in names))
     return (each for each in found if _have_same_owner(each.current.account, job.current.account))
 
 

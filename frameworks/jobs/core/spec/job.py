@@ -16,6 +16,7 @@ from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
 from frameworks.jobs.core.spec.task import TaskSpec, parse_task
 from frameworks.jobs.core.spec.volume import INDEX
+from frameworks.jobs.protocol import OWNER
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
@@ -158,7 +159,7 @@ def parse_job(document: object) -> JobSpec:
         instances=fields.integer("instances", job.get("instances", 1), low, high),
         labels=_labels(job.get("labels", {})),
         kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", DEFAULT_GRACE_S)),
-        after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_name),
+        after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_reference),
         replace_after_s=_replace_after(job, task),
         spread=fields.items("spread", _listed(spread), MAX_RULES, fields.name),
         drain_s=job_fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
@@ -205,6 +206,14 @@ def check_name(where: str, value: object) -> str:
         )
         raise InvalidValue(where, name, f"{reason}, and no part may start with '.' or '-'")
     return name
+
+
+def check_reference(where: str, value: object) -> str:
+    """Validate a reference to a job: NAME or NAME@OWNER."""
+    name, at, owner = fields.text(where, value).partition("@")
+    if at and not OWNER.fullmatch(owner):
+        raise InvalidValue(where, value, "must be NAME or NAME@OWNER")
+    return check_name(where, name) + at + owner
 
 
 def parse_role(where: str, value: object) -> str:

@@ -27,9 +27,14 @@ ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "
 FORMAT_5: Final = {"format": 5}
 
 
+def short_name(name: str) -> str:
+    """Return a job's name without the suffix "@OWNER"."""
+    return name.partition("@")[0]
+
+
 def task_prefix_of(name: str, job_id: str) -> str:
     """Return the prefix of a job's task IDs."""
-    return f"{name.replace('/', '_')}.{job_id}."
+    return f"{short_name(name).replace('/', '_')}.{job_id}."
 
 
 class Account(NamedTuple):
@@ -134,6 +139,12 @@ class Version:
             self.spec.task.templates if self.template_jobs else (), self.template_jobs, strict=True
         )
         return [Read(template, *each) for template, jobs in pairs for each in jobs.items()]
+
+    @property
+    def references(self) -> list[str]:
+        """The job names in this version's `after` and templates."""
+        after = self.spec.after if "after" in self.document else ()
+        return [*after, *(name for each in self.template_jobs for name in each)]
 
     def runs_like(self, other: Version) -> bool:
         """Return whether the two versions run identical tasks."""
@@ -505,6 +516,8 @@ class Job:
     ended: list[dict[str, Any]] = field(default_factory=list)
     # The service's most recent failed task.
     last_failure: dict[str, Any] | None = None
+    # The owner of each deleted job that this job refers to, by name. See `naming.release`.
+    bound_owners: dict[str, str] | None = field(default=None, metadata={"format": 9})
     # Versions and runs are in ascending order.
     versions: dict[int, Version] = field(default_factory=dict, init=False)
     runs: dict[int, Run] = field(default_factory=dict, init=False)

@@ -12,7 +12,7 @@ from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.ledger import Ledger
 from frameworks.jobs.core.state.lines import Lines
-from frameworks.jobs.core.state.records import Account, Attempt, Job, Version
+from frameworks.jobs.core.state.records import Account, Attempt, Job, Version, short_name
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.shared_files import SharedFiles
@@ -75,6 +75,7 @@ class State:
         frameworks: The frameworks by ID.
         dirty: The jobs to reconcile in the next rounds, in order. A job maps to a framework if the
             job was woken only because that framework saw free resources.
+        referrers: For each short name, the jobs that have used it in `after` or in a template.
         dependents: For each job name, the jobs to wake when the named job changes.
         readers: For each job name, the endpoints that templates last read, and the jobs that have
             those templates.
@@ -107,6 +108,7 @@ class State:
         self.timers: Timers[tuple[str, str]] = Timers()
         in_turn = sorted(self.jobs.values(), key=_turn_after_restart)
         self.dirty: dict[Job, Framework | None] = dict.fromkeys(in_turn)
+        self.referrers: dict[str, dict[Job, None]] = {}
         self.dependents: dict[str, dict[Job, None]] = {}
         self.readers: dict[str, tuple[str, dict[Job, None]]] = {}
         self.gated: list[Job] = []
@@ -144,6 +146,8 @@ class State:
             for retry in job.retries.values():
                 retry.due_s = self.now_s + min(retry.delay_s, retry.not_before_s - self.now.wall_s)
             self.pin_uploads(job)
+            for version in job.versions.values():
+                self.index_references(job, version)
         for key in records:
             if key.startswith(store.UPLOAD) and key not in self._pins:
                 self.journal.put(key, None)
@@ -171,6 +175,11 @@ class State:
         if isinstance(part, Version) and part.spec.task.fixed_ports:
             self._fixed_ports = None
         self.on_change(job, part)
+
+    def index_references(self, job: Job, version: Version) -> None:
+        """Add a job to `referrers`, for each name that one of its versions refers to."""
+        for name in version.references:
+            self.referrers.setdefault(short_name(name), {})[job] = None
 
     def stored_bytes(self) -> int:
         """Return the size of the records that count towards the limit of the job store."""

@@ -14,7 +14,7 @@ from frameworks.jobs.core.state.submission import Submission
 from mesos_py.builders.containers import is_cache
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 8
+FORMAT: Final = 9
 # Records are written in the oldest storage format that can represent them, so that release 0.3.0
 # can read them until a job uses a newer feature. Each new dataclass field declares its format in
 # its `metadata`.
@@ -92,7 +92,7 @@ def encode(record: object) -> bytes:
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
     """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
-    # Older formats need no conversion, because formats 2 to 8 only added fields.
+    # Older formats need no conversion, because formats 2 to 9 only added fields.
     if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
         reason = f"this release reads formats up to {FORMAT}; upgrade the master"
         raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
@@ -147,7 +147,10 @@ def _format_of(record: object) -> int:
     ]
     if isinstance(record, Submission):
         used.append(5)
+    if isinstance(record, Job) and "@" in record.name:
+        used.append(9)
     if isinstance(record, Version):
+        used += [9 for name in record.references if "@" in name]
         for key, value in record.document.items():
             inner = [f"{key}.{each}" for each in value] if isinstance(value, dict) else []
             used += [_JOB_FILE_FORMATS.get(name, 0) for name in (key, *inner)]

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from frameworks.jobs.core.spec.job import check_name
+from frameworks.jobs.core.spec.job import check_reference
 from frameworks.jobs.core.spec.templates import analyze
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Read, Version
 from frameworks.jobs.core.state.state import State
-from frameworks.jobs.core.templates.inputs import visible
+from frameworks.jobs.core.templates.inputs import may_read, visible
 from mesos_py.errors import InvalidValue
 from mesos_py.model.templates import RESTART
 
@@ -29,8 +30,9 @@ def _warnings(s: State, version: Version) -> Iterator[str]:
     for position, named in enumerate(analyze(version.document, version.spec.task.templates)):
         where = f"templates[{position}]"
         for name in sorted(named.jobs):
-            other = visible(s, version, check_name(where, name))
-            spec = version.spec if name == version.spec.name else other.spec if other else None
+            other = visible(s, version, check_reference(where, name))
+            is_self = naming.will_refer(s, version, name, version)
+            spec = version.spec if is_self else other.spec if other else None
             if spec is None:
                 yield f"{where}: job {name!r} does not exist, so it has no endpoints"
             elif not spec.task.ports:
@@ -46,12 +48,14 @@ def _cycle(s: State, version: Version, counts: Callable[[Read], bool]) -> str:
 
     Only the references for which `counts` returns true are followed.
     """
-    origins = {each.job: each.template.name for each in version.reads if counts(each)}
-    queue = list(origins)
-    for name in queue:
-        job = visible(s, version, name)
-        for each in filter(counts, job.current.reads if job else ()):
-            if each.job not in origins:
-                origins[each.job] = origins[name]
-                queue.append(each.job)
-    return origins.get(version.spec.name, "")
+    queue, seen = [(version, "")], set()
+    for reader, origin in queue:
+        for each in filter(counts, reader.reads):
+            first = origin or each.template.name
+            if naming.will_refer(s, reader, each.job, version):
+                return first
+            job = naming.referent(s, reader, each.job)
+            if job is not None and job not in seen and may_read(s, version, job):
+                seen.add(job)
+                queue.append((job.current, first))
+    return ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version, Wait
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_size
@@ -19,9 +20,14 @@ TOO_LARGE: Final = f"templates: their endpoints exceed {format_size(MAX_ENDPOINT
 
 def visible(s: State, version: Version, name: str) -> Job | None:
     """Return the named job if the version's owner may see its endpoints, or else None."""
-    job, owner = s.jobs.get(name), s.owner_of(version)
-    needed = Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS
-    return job if job and all(owner.may(each, job.current.user) for each in needed) else None
+    job = naming.referent(s, version, name)
+    return job if job and may_read(s, version, job) else None
+
+
+def may_read(s: State, version: Version, job: Job) -> bool:
+    """Return whether a version's owner may see a job's endpoints."""
+    owner, needed = s.owner_of(version), (Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
+    return all(owner.may(each, job.current.user) for each in needed)
 
 
 def endpoints_for(s: State, job: Job, version: Version) -> str:
@@ -66,11 +72,13 @@ def supply(s: State, job: Job) -> None:
 
 
 def _read(s: State, reader: Job, version: Version, name: str) -> str:
-    if name not in s.readers:
-        s.readers[name] = _instances(s.jobs[name]) if name in s.jobs else _EMPTY, {}
-    text, readers = s.readers[name]
-    readers[reader] = None
     s.wake(reader, s.now_s + _RECHECK_S)
+    if (job := naming.referent(s, version, name)) is None:
+        return _EMPTY
+    if job.name not in s.readers:
+        s.readers[job.name] = _instances(job), {}
+    text, readers = s.readers[job.name]
+    readers[reader] = None
     return text if visible(s, version, name) else _EMPTY
 
 

@@ -27,7 +27,7 @@ Json: TypeAlias = dict[str, Any]
 MAX_DETAILS: Final = 100
 # Only jobs with such names are shown as apps. A single other name would make Marathon's Python
 # client fail to list any app.
-APP_NAME: Final = re.compile(r"[a-z0-9][^/]*(/[a-z0-9][^/]*)*")
+APP_NAME: Final = re.compile(r"[a-z0-9][^/@]*(/[a-z0-9][^/@]*)*")
 
 
 class Refusal(HttpRefusal):

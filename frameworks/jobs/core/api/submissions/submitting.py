@@ -16,7 +16,7 @@ from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
 from frameworks.jobs.core.spec.job import BATCH, check_name
-from frameworks.jobs.core.state import shared_files, store
+from frameworks.jobs.core.state import naming, shared_files, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
@@ -49,7 +49,7 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
             reason = f"submission {known.number} has this ID, but another definition"
             raise Conflict(f"request_id: {known.request_id!r}: {reason}")
         return {"number": known.number, "job": known.job, "warnings": []}
-    name, (document, spec, warnings) = _read(s, body)
+    name, (document, spec, warnings) = _read(s, caller.principal, body)
     job = proposals.job_for(s, caller, spec)
     version = definitions.version_from(
         body | {"job": document},
@@ -91,7 +91,7 @@ def _checksum(body: Json) -> int:
     return zlib.crc32(json.dumps(job, sort_keys=True).encode())
 
 
-def _read(s: State, body: Json) -> tuple[str, intake.Definition]:
+def _read(s: State, owner: str | None, body: Json) -> tuple[str, intake.Definition]:
     """Return the submission's name, and the definition of its job under a unique name."""
     given = fields.table("job", body.get("job"))
     fields.choice("type", given.get("type", BATCH), BATCH)
@@ -101,12 +101,13 @@ def _read(s: State, body: Json) -> tuple[str, intake.Definition]:
     if len(name := fields.name("name", given.get("name", "job"))) > MAX_NAME:
         raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
     if "job_name" in body:
-        if (job_name := check_name("job_name", body["job_name"])) in s.jobs:
+        job_name = check_name("job_name", body["job_name"])
+        if naming.lookup(s, owner, job_name):
             raise Conflict(f"job_name: {job_name!r}: a job of this name exists")
     else:
         stem = re.sub(r"[^A-Za-z0-9_.-]+", "_", name).strip("_.-")[:_MAX_STEM] or "job"
         job_name = f"{stem}-{s.ledger.next_number}"
-        while job_name in s.jobs:
+        while naming.lookup(s, owner, job_name):
             job_name = f"{stem}-{s.new_id()}"
     own = {"name": job_name, "type": BATCH}
     return name, intake.read(

@@ -59,7 +59,7 @@ def test_hidden_job_is_unknown_even_to_a_caller_who_may_stop_it(world, action):
 @pytest.mark.parametrize(
     ("action", "target", "message"),
     [
-        (Action.VIEW_TASKS, "first", "another owner uses this name"),
+        (Action.VIEW_TASKS, "first", "'web@ann': unknown"),
         (Action.TEARDOWN_FRAMEWORKS, "ann", "teardown_frameworks"),
         (Action.RUN_TASKS, "first", "run_tasks on 'first'"),
         (Action.WATCH_CELL_STATE, "*", "watch_cell_state"),
@@ -67,10 +67,33 @@ def test_hidden_job_is_unknown_even_to_a_caller_who_may_stop_it(world, action):
 )
 def test_redefining_another_principals_job_needs_each_permission(world, action, target, message):
     act_without(world, action, on=target)
-    with pytest.raises(Forbidden, match=message):
-        world.apply(service(user="second"))
+    with pytest.raises(NotFound if action in VIEW else Forbidden, match=message):
+        world.apply(service(user="second"), owner="ann")
     act_without(world)
     assert world.apply(service(user="second"))["changed"]
+
+
+@pytest.mark.parametrize(
+    ("action", "target"),
+    [*((each, "first") for each in VIEW), (Action.TEARDOWN_FRAMEWORKS, "ann")],
+)
+def test_caller_who_may_not_change_a_job_gets_a_job_of_their_own(world, action, target):
+    act_without(world, action, on=target)
+    assert world.apply(service(user="second"))["name"] == "web@eve"
+    assert world.status()["version"] == 1
+
+
+@pytest.mark.parametrize(
+    ("action", "target", "message"),
+    [
+        (Action.VIEW_TASKS, "first", "another owner uses this name"),
+        (Action.TEARDOWN_FRAMEWORKS, "ann", "teardown_frameworks"),
+    ],
+)
+def test_principal_that_cannot_be_part_of_a_name_is_refused(world, action, target, message):
+    act_without(world, action, on=target, principal="eve:stop")
+    with pytest.raises(Forbidden, match=message):
+        world.apply(service(user="second"))
 
 
 def test_versions_that_ran_as_a_hidden_user_are_omitted(world):
