@@ -216,11 +216,28 @@ class ServiceRun:
             if verb == "redefine" and self.rng.random() < 0.4:
                 body = {"apps": [app | {"id": "app"}]}
                 rule, request = "group redefine", ("PUT", f"{GROUPS}/{job.group}", body)
-        # Job names are shared, so a refusal may show that a name is taken.
-        if self.expect(rule, ALLOWED if allowed else FORBIDDEN, principal, job.name, *request):
+        if rule == "job redefine" and self.gets_own_job(principal, job):
+            self.check_namesake(principal, job, request[2])
+        # Marathon IDs are shared, so a refusal may show that a name is taken.
+        elif self.expect(rule, ALLOWED if allowed else FORBIDDEN, principal, job.name, *request):
             job.instances, job.stopped = 1, False
             self.jobs[job.name] = job
             self.confirm(job, user, role)
+
+    def gets_own_job(self, principal, job):
+        controls = self.oracle.may(principal, Action.TEARDOWN_FRAMEWORKS, job.owner)
+        return principal != job.owner and not (controls and self.oracle.sees(principal, job.user))
+
+    def check_namesake(self, principal, job, body):
+        """Check that applying the name means a new job, and that naming the owner is refused."""
+        cluster, before = self.cluster, dict(self.cluster.world.records)
+        status, text = cluster.send(
+            principal, "POST", JOBS, body | {"if_version": max(job.versions)}
+        )
+        assert (status, f"'{job.name}@{principal}' does not exist" in text) == (409, True), text
+        status, text = cluster.send(principal, "POST", JOBS, body | {"owner": job.owner})
+        assert status == (403 if self.oracle.sees(principal, job.user) else 404), text
+        assert cluster.world.records == before
 
     def create(self):
         if len(self.jobs) < 4:
@@ -308,6 +325,10 @@ class ServiceRun:
         path, shows_command = READS[rule]
         reads = self.oracle.sees(principal, job.user)
         visible = self.lists(principal, job.user) if path.startswith("/v2") else reads
+        resolves = reads or self.as_owner("job status", principal, job)
+        for name in (job.name, f"{job.name}@{job.owner}"):
+            _, text = self.cluster.send(principal, "GET", f"{JOBS}:resolve", name=name)
+            assert (json.loads(text)["work"] is not None) == resolves, f"{principal}: {text}"
         expected = ALLOWED if visible or self.as_owner(rule, principal, job) else HIDDEN
         text = self.expect(
             rule, expected, principal, job.name, "GET", path.format(job.name, group=job.group)
