@@ -25,9 +25,10 @@ from master.jobs.streams import OwnerStreams
 from mesos_py.election.base import Backoff
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
 from mesos_py.model.job_credentials import PROBE_PATH
-from mesos_py.model.job_requests import content_of, json_response, make_request
+from mesos_py.model.job_requests import PREFIX, content_of, json_response, make_request
 from mesos_py.model.queued_jobs import QueuedJob
 from mesos_py.model.time_limits import encode_limits
+from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.acl_file import dump_acls
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login
@@ -175,6 +176,8 @@ class JobHost:
         """Return the reply for a cluster without jobs, or None if the scheduler must answer."""
         if request == _LIST_JOBS and (reason := rewind.hold_reason(self._cluster)):
             return {**_NO_JOBS, "warning": reason}
+        if (request.method, request.path) == ("GET", PREFIX + RESOLVE_PATH):
+            return {"work": None}
         for listing, content in _EMPTY_LISTINGS:
             if request == listing:
                 return content

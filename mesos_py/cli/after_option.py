@@ -17,5 +17,5 @@ def after_option(verb: str = "Start") -> Callable[[F], F]:
         multiple=True,
         metavar="[OUTCOME:]NUMBER[_INDEX]",
         help=f"{verb} only after this submission has ended with OUTCOME: success (the default), "
-        "failure or any. Its job's name also works. Repeatable.",
+        "failure or any. A name also works. Repeatable.",
     )

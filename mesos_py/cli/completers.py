@@ -41,11 +41,14 @@ def _frameworks(client: OperatorClient) -> Iterable[Word]:
 
 
 def _tasks(client: OperatorClient, *, ended: bool) -> Iterable[Word]:
+    from mesos_py.cli.rows import task_number
     from mesos_py.model.task_states import is_terminal, short_name
 
     for each in client.tasks():
         if ended or not is_terminal(each.state):
             yield each.task_id.value, f"{each.name}, {short_name(each.state)}"
+            if number := task_number(each):
+                yield number, each.name
 
 
 def _agents(client: OperatorClient) -> Iterable[Word]:

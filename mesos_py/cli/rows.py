@@ -12,6 +12,8 @@ from typing import Any
 
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.task_units import GANG_LABEL
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID, SUBMISSION_LABEL, TASK_ID
 from mesos_py.resources import vector as res
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
@@ -196,12 +198,22 @@ def _scalars(amounts: Mapping[str, types_pb2.Value.Scalar]) -> Json:
     return {name: amounts[name].value for name in sorted(amounts)}
 
 
+def task_number(task: types_pb2.Task) -> str | None:
+    """Return NUMBER_INDEX for a submission's task, or NUMBER for a gang's, which has one index."""
+    labels = {each.key: each.value for each in task.labels.labels}
+    number, match = labels.get(SUBMISSION_LABEL), TASK_ID.fullmatch(task.task_id.value)
+    if not (number and match and JOB_FRAMEWORK_ID.fullmatch(task.framework_id.value)):
+        return None
+    return number if GANG_LABEL in labels else f"{number}_{match[3]}"
+
+
 def task_row(task: types_pb2.Task) -> Json:
     last = task.statuses[-1] if task.statuses else types_pb2.TaskStatus()
     ended = last.exit_status
     return {
         "id": task.task_id.value,
         "name": task.name,
+        "number": task_number(task),
         "framework_id": task.framework_id.value,
         "agent_id": task.agent_id.value,
         "state": _name(types_pb2.TaskState, task.state),

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from frameworks.jobs.cli.connection import complete_name, connect
-from frameworks.jobs.protocol import job_path
+from frameworks.jobs.cli.submissions import targets
 from mesos_py.cli.commands.tasks.exec import execute, session_options
 from mesos_py.cli.options import master_option, open_master, timeout_option
 from mesos_py.errors import InvalidValue
@@ -50,6 +50,9 @@ def command(
     if options["interactive"] and (word := options["command"][0]).isdecimal():
         raise InvalidValue("COMMAND", word, f"is not a program; write --index {word} instead of -i")
     with connect(master, timeout_s) as client:
-        job = client.request("GET", job_path(name), instances.ALL_TASKS)
+        found = targets.resolve(client, name, live=True)
     with open_master(master, timeout_s) as operator:
-        return execute(operator, lambda: instances.task_of(operator, job, index), **options)
+        if found.match == "task":
+            # Keep to this task, although its instance may have a second task during an update.
+            found = found._replace(task_prefix=name)
+        return execute(operator, lambda: instances.live_task(operator, found, index), **options)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -21,6 +21,10 @@ from mesos_py.cli.options import DURATION, master_option, open_master, timeout_o
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.help_sections import SectionedGroup
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import JobClient
+    from mesos_py.model.work_names import Work
 
 name_argument: Final = click.argument("name", shell_complete=complete_name)
 optional_name_argument: Final = click.argument("name", required=False, shell_complete=complete_name)
@@ -53,6 +57,7 @@ def command() -> None:
       mesos-py job status web
       mesos-py job logs -f web
 
+    NAME and NUMBER accept a number, NUMBER_INDEX, a name or a task ID.
     With --wait, the exit code is 1 if the update or run fails, is rolled back or is superseded.
     See docs/reference/job-file.md for the job file.
     """
@@ -192,8 +197,6 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
     Examples:
       mesos-py job status      # all jobs
       mesos-py job status web  # the instances of one job
-
-    NAME can also be the number of a submission.
     """
     client, code = session.client, Exit.OK
     if name is None:
@@ -204,8 +207,10 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
         if not session.as_json:
             tables.mention_queue(client, jobs)
         return code
-    if target := targets.unless_job(client, name):
-        return submission_commands.show_status(session, target, limit)
+    found = targets.resolve(client, name)
+    if found.match != "job" and found.number is not None:
+        return submission_commands.show_status(session, targets.target_of(client, found), limit)
+    name = found.job or name
     query = {} if limit is None else {"limit": str(limit)}
     job = client.request("GET", job_path(name), query)
     if session.wait:
@@ -250,23 +255,30 @@ def logs(master: str | None, timeout_s: float, **options: Any) -> int:
 
     Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
     The output of an ended task is available until its agent removes the sandbox. Exits with code 5
-    if some output is missing. NAME can also be the number of a submission.
+    if some output is missing.
     """
-    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
     from frameworks.jobs.cli.logs import JobLogs, Options
 
     with connect(master, timeout_s) as client:
-        if target := targets.unless_job(client, options["name"]):
-            job = status_of(client, target.submission)
-            index, run = target.selection(options["index"]), options["run"] or SUBMITTED_RUN
-            options |= {"name": job["name"], "index": index, "run": run}
-        else:
-            job = client.request("GET", job_path(options["name"]), {"limit": str(MAX_TASKS)})
+        found = targets.resolve(client, options["name"])
+        job, run = _status_and_run(client, found)
+        index = found.selection(options["index"])
+        options |= {"name": job["name"], "index": index, "run": options["run"] or run}
     with (
         connect(master, timeout_s, polls=True) as poller,
         open_master(master, timeout_s) as operator,
     ):
         return JobLogs(job, poller, operator, Options(master, **options)).show()
+
+
+def _status_and_run(client: JobClient, found: Work) -> tuple[Json, int | None]:
+    """Return the status of the work's job, and the run that the work's name selects, if any."""
+    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
+
+    if found.job is None:
+        return status_of(client, targets.target_of(client, found).submission), SUBMITTED_RUN
+    job = client.request("GET", job_path(found.job), {"limit": str(MAX_TASKS)})
+    return job, None if found.match == "job" else int(found.task_prefix.split(".")[-2]) or None
 
 
 @command.command()
@@ -280,6 +292,7 @@ def endpoints(session: Session, name: str | None, port: str | None) -> None:
     Examples:
       mesos-py job endpoints web --port http
     """
+    name = name and targets.job_name(session.client, name)
     query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
     reply = session.client.request("GET", "/endpoints", query)
     if name is not None and not reply["endpoints"]:
@@ -301,7 +314,7 @@ def history(session: Session, name: str, diff: bool) -> int:
     Examples:
       mesos-py job history web --diff
     """
-    reply = session.client.request("GET", job_path(name, "history"))
+    reply = session.client.request("GET", session.path(name, "history", changes=False))
     is_complete = not diff or session.compare_files(*reply["versions"])
     session.show(reply, functools.partial(display.show_history, diff=diff))
     return Exit.OK if is_complete else Exit.INCOMPLETE
@@ -321,7 +334,7 @@ def export(session: Session, name: str, version: int | None) -> None:
       mesos-py job export web > web.toml
     """
     query = {} if version is None else {"version": str(version)}
-    reply = session.client.request("GET", job_path(name, "export"), query)
+    reply = session.client.request("GET", session.path(name, "export", changes=False), query)
     # TOML is UTF-8 in every locale.
     session.show(reply, lambda _: click.echo(toml_output.as_toml(reply["job"]).encode(), nl=False))
 
@@ -341,7 +354,7 @@ def scale(session: Session, name: str, instances: int) -> int:
 
     The next `apply` sets the number to that of its file.
     """
-    return session.finish(session.post(job_path(name, "scale"), instances=instances), "scaling")
+    return session.finish(session.post(session.path(name, "scale"), instances=instances), "scaling")
 
 
 @command.command()
@@ -356,7 +369,7 @@ def restart(session: Session, name: str) -> int:
     Examples:
       mesos-py job restart web --wait
     """
-    return session.finish(session.post(job_path(name, "restart")), "restarting")
+    return session.finish(session.post(session.path(name, "restart")), "restarting")
 
 
 @command.command()
@@ -371,7 +384,7 @@ def promote(session: Session, name: str) -> int:
     Examples:
       mesos-py job promote web --wait
     """
-    return session.finish(session.post(job_path(name, "promote")), "promoted")
+    return session.finish(session.post(session.path(name, "promote")), "promoted")
 
 
 @command.command()
@@ -393,7 +406,7 @@ def rollback(session: Session, name: str, version: int | None) -> int:
       mesos-py job rollback web --wait       # to the previous stable version
       mesos-py job rollback web --version 3  # to a version from `job history`
     """
-    change = session.post(job_path(name, "rollback"), version=version)
+    change = session.post(session.path(name, "rollback"), version=version)
     session.compare_files(change)
     return session.finish(change, "rolling back")
 
@@ -446,7 +459,7 @@ def start(
         raise click.UsageError("--failed cannot be used with --env, --repeat or --scheduled-time")
     variables = {each.name: each.value for each in variables_of(env)}
     change = session.post(
-        job_path(name, "start"),
+        session.path(name, "start"),
         env=variables or None,
         failed=failed or None,
         repeat=repeat,
@@ -471,22 +484,20 @@ def signal_(master: str | None, timeout_s: float, name: str, signal: str, index:
     Examples:
       mesos-py job signal web HUP
 
-    Exits with code 5 if only some of the instances could get the signal. NAME can also be the
-    number of a submission.
+    Exits with code 5 if only some of the instances could get the signal.
     """
-    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
     from mesos_py.cli.commands.tasks.signal import send
     from mesos_py.model.stopping import signal_name
 
     chosen = signal_name("SIGNAL", signal)
     with connect(master, timeout_s) as client:
-        if target := targets.unless_job(client, name):
-            index, tasks = target.selection(index), []
-            if target.submission.end_time is None:
-                live = status_of(client, target.submission)["tasks"]
-                tasks = [each for each in live if each["run"] == SUBMITTED_RUN]
-        else:
-            tasks = client.request("GET", job_path(name), {"limit": str(MAX_TASKS)})["tasks"]
+        found = targets.resolve(client, name, live=True, changes=True)
+        index, tasks = found.selection(index), []
+        if found.is_active:
+            job, run = _status_and_run(client, found)
+            tasks = [each for each in job["tasks"] if run in (None, each["run"])]
+        if found.match == "task":
+            tasks = [each for each in tasks if each["task_id"] == name]
     if not (wanted := [each for each in tasks if index in (None, each["index"])]):
         which = "" if index is None else f" with index {index}"
         raise Conflict(f"job {name!r} has no running instance{which}")
@@ -513,7 +524,7 @@ def stop(session: Session, name: str, grace_s: float | None) -> int:
     Examples:
       mesos-py job stop web --wait
     """
-    change = session.post(job_path(name, "stop"), grace=grace_s)
+    change = session.post(session.path(name, "stop"), grace=grace_s)
     return session.finish(change, "stopping", waiting.stopped)
 
 
@@ -528,7 +539,7 @@ def delete(session: Session, name: str) -> int:
     Examples:
       mesos-py job delete web --wait
     """
-    change = session.client.request("DELETE", job_path(name))
+    change = session.client.request("DELETE", session.path(name))
     return session.finish(change, "deleting", waiting.deleted)
 
 

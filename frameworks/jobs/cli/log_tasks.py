@@ -11,6 +11,7 @@ from frameworks.jobs.protocol import Json, job_path
 from mesos_py.cli import history
 from mesos_py.errors import NotFound
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
 MAX_TASKS: Final = 200_000
 # The run number of a submission, which is always the first run of its job.
 SUBMITTED_RUN: Final = 1
-_FRAMEWORK_ID: Final = re.compile(r"jobs-[0-9a-f]{16}")
 # Successive history searches overlap by this much, to catch task exits that are reported late.
 _OVERLAP_S: Final = 60.0
 # The wait reason of a task that has not started its main command, but already has output.
@@ -100,7 +100,7 @@ class TaskFinder:
         for task in tasks:
             ids = task.task_id.value, task.framework_id.value, task.agent_id.value
             # Unrelated tasks can have the same prefix, so also check the format of both IDs.
-            match = self._task_id.fullmatch(ids[0]) if _FRAMEWORK_ID.fullmatch(ids[1]) else None
+            match = self._task_id.fullmatch(ids[0]) if JOB_FRAMEWORK_ID.fullmatch(ids[1]) else None
             if match and ids[0].startswith(self._prefix) and is_terminal(task.state):
                 self._since_s = max(self._since_s, task.ended_time - _OVERLAP_S)
                 yield LogTask(int(match[1]), task.launched_time, *ids, "ended")

@@ -13,7 +13,8 @@ import click
 
 from frameworks.jobs.cli import display, waiting
 from frameworks.jobs.cli.connection import connect
-from frameworks.jobs.protocol import Json
+from frameworks.jobs.cli.submissions import targets
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
 
@@ -50,6 +51,10 @@ class Session:
         """Add the changed files to the diffs, and return whether all could be compared."""
         with self.shipper() as shipper:
             return shipper.describe(*changes)
+
+    def path(self, text: str, action: str = "", *, changes: bool = True) -> str:
+        """Return the route of an action of the job that a command-line argument names."""
+        return job_path(targets.job_name(self.client, text, changes=changes), action)
 
     def post(self, path: str, **body: object) -> Json:
         body["if_version"] = self.if_version

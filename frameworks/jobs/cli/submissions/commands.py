@@ -198,7 +198,7 @@ def _control(
     act: Callable[[int, int | str | None], int],
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = [targets.find(session.client, each) for each in dict.fromkeys(numbers)]
+    found = [targets.find(session.client, each, changes=True) for each in dict.fromkeys(numbers)]
     given = ",".join(indices) if indices else None
     changes = []
     for number, selection in [(e.submission.number, e.selection(given)) for e in found]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -15,8 +15,12 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import DURATION, open_master
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import start_time
+from mesos_py.cli.work import require_certain
 from mesos_py.config.types import duration_text
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+
+if TYPE_CHECKING:
+    from mesos_py.v1.types_pb2 import Task
 
 _numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
 
@@ -85,7 +89,7 @@ def _control(
     session: Session, numbers: Sequence[str], result: str, act: Callable[[int], int]
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = {each: targets.find(session.client, each) for each in numbers}
+    found = {each: targets.find(session.client, each, changes=True) for each in numbers}
     for text, target in found.items():
         if target.only is not None:
             reason = f"is one index; name the whole submission, {target.submission.number}"
@@ -128,36 +132,38 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
     """
     if seconds <= 0:
         raise InvalidValue("DURATION", seconds, "must be more than 0")
-    if (target := targets.unless_job(session.client, work)) is not None:
-        count = session.client.extend(
-            target.submission.number, seconds, index=target.only, force=force
-        )
-    else:
-        count = _extend_by_name(session, work, seconds, force)
+    from mesos_py.cli import instances
+
+    with open_master(session.master, session.timeout_s) as operator:
+        tasks = instances.named_tasks(operator, work) if work else []
+        found = instances.work_before(operator, work, tasks, live=True)
+        if found is not None:
+            require_certain(found, work)
+        if found is not None and found.number is not None and found.match != "job":
+            index = targets.target_of(session.client, found).only
+            count = session.client.extend(found.number, seconds, index=index, force=force)
+        else:
+            if found is not None:
+                prefix = found.task_prefix + ("" if found.only is None else f"{found.only}.")
+                tasks = [e for e in operator.tasks(search=prefix) if instances.belongs(e, prefix)]
+            tasks = _of_one_run(work, tasks)
+            operator.extend_tasks(tasks, seconds, force=force)
+            count = len(tasks)
     if session.as_json:
         display.show_json({"count": count, "seconds": seconds})
     else:
-        tasks = f" ({count} running tasks)" * (count > 1)
-        click.echo(printable(f"extended {work} by {duration_text(seconds)}{tasks}"))
+        detail = f" ({count} running tasks)" * (count > 1)
+        click.echo(printable(f"extended {work} by {duration_text(seconds)}{detail}"))
 
 
-def _extend_by_name(session: Session, name: str, seconds: float, force: bool) -> int:
+def _of_one_run(name: str, tasks: list[Task]) -> list[Task]:
     from mesos_py.model.task_states import is_terminal
-    from mesos_py.model.task_units import unit_labels
 
-    with open_master(session.master, session.timeout_s) as operator:
-        tasks = [
-            each
-            for each in (operator.tasks(search=name) if name else ())
-            if name in (each.task_id.value, each.name, unit_labels(each.labels).need)
-            and not is_terminal(each.state)
-        ]
-        if not tasks:
-            raise NotFound("job or task", name, "is not running; a submission needs its number")
-        if len({each.framework_id.value for each in tasks}) > 1:
-            raise Conflict(f"several runs are named {name!r}; use an ID from `mesos-py tasks`")
-        operator.extend_tasks(tasks, seconds, force=force)
-    return len(tasks)
+    if not (tasks := [each for each in tasks if not is_terminal(each.state)]):
+        raise NotFound("job or task", name, "is not running")
+    if len({each.framework_id.value for each in tasks}) > 1:
+        raise Conflict(f"several runs are named {name!r}; use an ID from `mesos-py tasks`")
+    return tasks
 
 
 ALL: Final = (hold, release, defer, front, extend)

@@ -1,21 +1,21 @@
-"""Resolve command-line arguments to submissions. The functions raise MesosPyError."""
+"""Resolve command-line arguments to jobs and submissions. The functions raise MesosPyError."""
 
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 from frameworks.jobs.protocol import job_path
+from mesos_py.cli import work
 from mesos_py.errors import InvalidValue, NotFound, UnsupportedProtocol
+from mesos_py.model.work_names import NUMBER, Work, index_in
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import Dependency, JobClient, Submission
 
 _Given = TypeVar("_Given", int, str)
 
-_NUMBER: Final = re.compile(r"([1-9][0-9]{0,11})(?:_([0-9]{1,9}))?")
 _OUTCOMES: Final[tuple[Literal["success", "failure", "any"], ...]] = ("success", "failure", "any")
 
 
@@ -39,35 +39,67 @@ class Target(NamedTuple):
         return option if self.only is None else self.only
 
 
-def find(client: JobClient, text: str, field: str = "NUMBER") -> Target:
+def find(
+    client: JobClient,
+    text: str,
+    field: str = "NUMBER",
+    *,
+    live: bool = False,
+    changes: bool = False,
+) -> Target:
     """Look up the submission that a command-line argument names.
 
-    `text` is NUMBER, NUMBER_INDEX, the number assigned to one index, or the name of the
-    submission's job.
+    With `live`, a name prefers a submission that has not ended. With `changes`, a name must not
+    select somebody else's submission.
     """
-    if (match := _NUMBER.fullmatch(text)) is None:
-        if not (named := client.submissions(job=text, records=False).submissions):
+    if match := NUMBER.fullmatch(text):
+        # Only a submission will do, so ignore a job whose name is this number.
+        submission = client.submission(int(match[1]), records=False)
+        return Target(submission, index_in(text, submission.number, submission.count, field))
+    found = work.resolve(client.request, text, live=live, kind="submission")
+    if found is None or found.number is None:
+        # A master before 0.5.0 does not resolve the name of a deleted job.
+        if not (former := client.submissions(job=text, records=False).submissions):
             raise NotFound("submission", text)
-        return Target(named[-1], None)
-    found = client.submission(int(match[1]), records=False)
-    offset = int(match[1]) - found.number
-    if match[2] is None:
-        return Target(found, offset or None)
-    if offset or int(match[2]) >= found.count:
-        reason = f"must be from {found.number}_0 to {found.number}_{found.count - 1}"
-        raise InvalidValue(field, text, reason)
-    return Target(found, int(match[2]))
+        return Target(former[-1], None)
+    if changes:
+        work.require_certain(found, text)
+    return target_of(client, found)
 
 
-def unless_job(client: JobClient, name: str) -> Target | None:
-    """Return the submission with the number `name`, unless a job has that name."""
-    if _NUMBER.fullmatch(name):
-        try:
-            client.request("GET", job_path(name), {"limit": "0"})
-        except NotFound:
+def target_of(client: JobClient, found: Work) -> Target:
+    """Load the submission of resolved work."""
+    assert found.number is not None
+    submission = client.submission(found.number, records=False)
+    is_whole = found.match == "task" and submission.count == 1
+    return Target(submission, None if is_whole else found.only)
+
+
+def resolve(client: JobClient, text: str, *, live: bool = False, changes: bool = False) -> Work:
+    """Look up a job or submission. The options are those of `find`.
+
+    An unknown name is returned as a job's name, so that the jobs API can say why it is missing.
+    """
+    if (found := work.resolve(client.request, text, live=live)) is None:
+        if NUMBER.fullmatch(text):
+            # Let the submissions API raise the error: it is Unavailable if the registry is lost.
             with contextlib.suppress(UnsupportedProtocol):
-                return find(client, name, "NAME")
-    return None
+                find(client, text)
+        job_path(text)  # Validates the name.
+        return Work("job", text)
+    if changes:
+        work.require_certain(found, text)
+    return found
+
+
+def job_name(client: JobClient, text: str, *, changes: bool = False) -> str:
+    """Return the job's name, for a command that reads or changes a whole job."""
+    found = resolve(client, text, changes=changes)
+    if found.job is None and found.match != "job":
+        raise NotFound("job", text, f"not found; see `mesos-py job submissions {found.number}`")
+    if changes and found.only is not None and found.instances > 1:
+        raise InvalidValue("NAME", text, f"is one index; name the whole job, {found.job}")
+    return found.job or text
 
 
 def dependencies(client: JobClient, values: Iterable[str]) -> list[Dependency]:
@@ -81,7 +113,7 @@ def dependencies(client: JobClient, values: Iterable[str]) -> list[Dependency]:
         if outcome is None:
             raise InvalidValue("--after", value, "the outcome must be success, failure or any")
         try:
-            submission, index = find(client, text, "--after")
+            submission, index = find(client, text, "--after", changes=True)
         except NotFound:
             raise InvalidValue("--after", value, "names no submission") from None
         found.append(Dependency(submission.number, outcome, index))

@@ -13,6 +13,7 @@ from frameworks.jobs.core.api import (
     endpoints,
     proposals,
     queue,
+    resolving,
     starting,
     submissions,
     views,
@@ -30,6 +31,7 @@ from frameworks.jobs.core.state.records import Job, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
+from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
 
@@ -69,6 +71,8 @@ def handle(
         return submissions.handle(scheduler, caller, method, path, query, body, scope)
     if (method, path) == ("GET", "/endpoints"):
         return _endpoints(s, caller, query_of(query, "job", "port", "after", "format"))
+    if (method, path) == ("GET", RESOLVE_PATH):
+        return resolving.resolve(s, caller, query)
     name, _, action = path.removeprefix("/jobs/").partition(":")
     is_job = path.startswith("/jobs/")
     own = naming.lookup(s, caller.principal, name) if (method, action) in _OPEN_TO_OWNER else None

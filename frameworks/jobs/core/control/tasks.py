@@ -25,6 +25,7 @@ from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.model.task_units import UnitLabels
+from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import Image, Secret, TaskInfo, TaskProcess
 
@@ -130,6 +131,8 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if run is not None:
         has_peers = run.instances > 1 or want.version.spec.task.gang is not None
         pin(info.container, run.image_digest, has_peers=has_peers)
+        if run.submission is not None:
+            info.labels.labels.add(key=SUBMISSION_LABEL, value=str(run.submission.number))
         if run.submission is not None and (token := run.submission.token):
             info.command.environment.variables.append(secret_variable(TOKEN_VARIABLE, token))
     if spec.preemptible:

@@ -13,7 +13,7 @@ from mesos_py.security.authorization.actions import Action
 
 
 def qualified(name: str, owner: str | None) -> str:
-    """Return NAME@OWNER for a short name."""
+    """Return NAME@OWNER for a short name. OWNER is empty for a job without an owner."""
     return f"{name}@{owner or ''}"
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
@@ -14,13 +13,14 @@ from mesos_py.cli.names import tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.work import request, resolve_if_available
 from mesos_py.errors import Conflict, MesosPyError, NotFound
+from mesos_py.model.work_names import NUMBER, Work
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
 
-_NUMBER: Final = re.compile(r"([1-9][0-9]{0,11})(?:_[0-9]+)?")
 _MAX_ANSWERS: Final = 5
 
 
@@ -62,10 +62,11 @@ def command(
         _print_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
     queue = queue_text.fetch(client) if subject else None
-    positions = _find_in_queue(client, queue["entries"], subject) if queue and subject else []
+    named = _resolve(client, subject) if subject else None
+    positions = _find_in_queue(queue["entries"], subject, named) if queue and subject else []
     entries = [queue["entries"][each] for each in positions] if queue else []
     answer = [line for each in positions if queue for line in queue_text.answer(queue, each)]
-    found = _explain_entries(client, entries, subject)
+    found = _explain_entries(client, entries, subject, named)
     listed = [rows.explain_row(each) | ({"answer": answer} if answer else {}) for each in found]
     if not listed:
         _warn_of_suspect_registry(client)
@@ -84,51 +85,61 @@ def command(
                 _print_framework(row, now)
 
 
-def _find_in_queue(client: OperatorClient, entries: Sequence[Row], subject: str) -> list[int]:
+def _resolve(client: OperatorClient, subject: str) -> Work | None:
+    try:
+        found = resolve_if_available(client, subject, live=True)
+    except MesosPyError:
+        # Ignore the error, because the subject may be a task or a framework.
+        return None
+    return None if found is None or found.match == "task" else found
+
+
+def _find_in_queue(entries: Sequence[Row], subject: str, work: Work | None) -> list[int]:
     """Return the positions of the entries that `subject` names, with waiting work first."""
 
     def matching(key: str, value: object) -> list[int]:
         return [position for position, each in enumerate(entries) if each[key] == value]
 
-    found = matching("job", subject)
-    if not found and (match := _NUMBER.fullmatch(subject)):
-        found = matching("number", int(match[1]))
-        if not found and (submission := _submission(client, match[1])):
-            found = matching("number", submission["number"])
-    if not found:
+    if work is not None and not work.is_guess:
+        found = matching("number", work.number) if work.number else matching("job", work.job)
+        # A job that is not queued may share its name with an attached run.
+        found = found or [e for e in matching("name", subject) if not entries[e]["job"]]
+    else:
+        # A public queue also lists work that the resolver hides from the caller.
+        match = NUMBER.fullmatch(subject)
+        found = matching("job", subject) or (matching("number", int(match[1])) if match else [])
+    if not found and (work is None or work.is_guess):
         named = matching("name", subject) + matching("framework_id", subject)
         found = [each for each in named if entries[each]["framework_id"] is not None]
     return sorted(found, key=lambda each: entries[each]["state"] == "running")[:_MAX_ANSWERS]
 
 
-def _submission(client: OperatorClient, number: str) -> Row | None:
-    from mesos_py.model.job_requests import content_of, make_request
-
-    request = make_request("GET", "/submissions", {"number": number, "records": "false"})
-    try:
-        return next(iter(content_of(client.call_jobs(request))["submissions"]), None)
-    except MesosPyError:
-        # Ignore the error, because the number may be the ID of a task.
-        return None
-
-
 def _explain_entries(
-    client: OperatorClient, entries: Sequence[Row], subject: str | None
+    client: OperatorClient, entries: Sequence[Row], subject: str | None, work: Work | None
 ) -> Sequence[Response.Explain.Framework]:
     """Fetch the details of `subject`, which has these entries in the queue."""
     from mesos_py.v1.operator_pb2 import Response
 
     job = entries[0]["job"] if entries and entries[0]["framework_id"] != subject else None
+    if work is not None and work.match == "job":
+        job = job or work.job
+    number = work.number if work is not None and not entries else None
     try:
-        return _fetch_explanations(client, job or subject)
-    except NotFound:
-        if entries:
+        if number is None or not NUMBER.fullmatch(subject or "") or client.tasks(task_id=subject):
+            return _fetch_explanations(client, job or subject)
+    except (NotFound, Conflict) as error:
+        if entries and isinstance(error, NotFound):
             return [Response.Explain.Framework(name=entries[0]["name"])]
-        match = _NUMBER.fullmatch(subject or "")
-        if match is None or (ended := _submission(client, match[1])) is None:
+        if number is None:
             raise
-    text = f"its state is {ended['state']}; see `mesos-py job status {subject}`"
-    return [Response.Explain.Framework(name=f"submission {ended['number']}", findings=[text])]
+    query = {"number": str(number), "records": "false"}
+    return [
+        Response.Explain.Framework(
+            name=f"submission {number}",
+            findings=[f"its state is {each['state']}; see `mesos-py job status {number}`"],
+        )
+        for each in request(client, "GET", "/submissions", query)["submissions"]
+    ]
 
 
 def _warn_of_suspect_registry(client: OperatorClient) -> None:
@@ -151,48 +162,39 @@ def _fetch_explanations(
         pass
     # The master knows an unlaunched task only by its resource request.
     waiting = [
-        each
-        for each in client.explain()
-        if any(request.name == subject for request in each.requests)
+        each for each in client.explain() if any(wanted.name == subject for wanted in each.requests)
     ]
     if waiting:
         return waiting
-    # Try task IDs first, because a job lookup starts the job scheduler even if there are no jobs.
-    is_task_id = any(each.task_id.value == subject for each in client.tasks(task_id=subject))
-    if not is_task_id and (held := _explain_job(client, subject)):
+    work = _resolve(client, subject)
+    if work is not None and work.match == "job" and (held := _explain_job(client, work)):
         return held
     try:
-        found = find.task(client, subject)
+        found = find.task(client, work.task_prefix if work and "@" in subject else subject)
     except NotFound:
         reason = "no match by id, name or id prefix; for older tasks, see `tasks --all`"
         raise NotFound("framework or task", subject, reason) from None
     except Conflict:
         # Several tasks match. The tasks of a job share the job's name, so explain their framework
         # if they all have the same one.
-        tasks = client.tasks(search=subject)
-        owners = {each.framework_id.value for each in tasks if each.name == subject}
+        prefix = work.task_prefix if work and work.match == "job" else ""
+        tasks = client.tasks(search=prefix or subject)
+        owners = {each.framework_id.value for each in tasks if prefix or each.name == subject}
         if len(owners) != 1:
             raise
         return client.explain(framework_id=owners.pop())
     return client.explain(found.framework_id.value, found.task_id.value)
 
 
-def _explain_job(client: OperatorClient, name: str) -> list[Response.Explain.Framework]:
+def _explain_job(client: OperatorClient, work: Work) -> list[Response.Explain.Framework]:
     """Return the job scheduler's reasons for holding back a job, such as a dependency."""
-    from mesos_py.model.job_requests import content_of, make_request
     from mesos_py.v1.operator_pb2 import Response
 
-    # Job names have no colon, and the jobs API would read "NAME:x" as an action.
-    if ":" in name:
+    if work.job is None:
         return []
-    try:
-        job = content_of(client.call_jobs(make_request("GET", f"/jobs/{name}", {"limit": "0"})))
-    except MesosPyError:
-        # Ignore the error, because the name may belong to a task instead of a job.
+    if not (job := request(client, "GET", f"/jobs/{work.job}", {"limit": "0"}))["waits"]:
         return []
-    if not job["waits"]:
-        return []
-    found = Response.Explain.Framework(name=f"job {name}")
+    found = Response.Explain.Framework(name=f"job {work.job}")
     found.findings.extend(dict.fromkeys(each["reason"] for each in job["waits"]))
     found.framework_id.value = next(iter(job["framework_ids"]), "")
     return [found]

@@ -39,11 +39,12 @@ if TYPE_CHECKING:
 def command(
     client: OperatorClient, *, remote: str, dest: str, quiet: bool, framework: str | None
 ) -> int:
-    """Copy a file or folder from the sandbox of TASK (a name, id or id prefix) to DEST.
+    """Copy a file or folder from the sandbox of TASK (a number, name or ID) to DEST.
 
     \b
     Examples:
       mesos-py cp train:model.pt .  # one file
+      mesos-py cp 41_7:score.txt -  # from index 7 of submission 41
       mesos-py cp train:. results   # the whole sandbox
 
     The task may have ended. If DEST is a folder, the copy is made inside it, and - writes a file to
@@ -52,10 +53,10 @@ def command(
     Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy.
     """
     from mesos_py.base.signals import ENDING
-    from mesos_py.cli import find
+    from mesos_py.cli import instances
 
     source, code = parse_source(remote, dest), Exit.OK
-    task = find.task_or_ended(client, source.task, framework)
+    task = instances.task_to_read(client, source.task, framework)
 
     def warn(path: str, reason: str) -> None:
         nonlocal code

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 def command(
     client: OperatorClient, *, task: str, framework: str | None, grace_s: float | None
 ) -> None:
-    """Kill TASK (a name, id or id prefix).
+    """Kill TASK (a number, name or ID).
 
     \b
     Examples:
@@ -44,10 +44,10 @@ def command(
     Returns once the master accepts the request. Use `mesos-py logs -f TASK` to wait for the task to
     exit.
     """
-    from mesos_py.cli import find
+    from mesos_py.cli import instances
     from mesos_py.model.task_states import is_terminal, short_name
 
-    found = find.task(client, task, framework, prefer_live=True)
+    found = instances.task_to_change(client, task, framework)
     name = found.task_id.value
     if is_terminal(found.state):
         raise Conflict(f"task {name!r} has already terminated: {short_name(found.state)}")

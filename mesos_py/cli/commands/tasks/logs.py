@@ -49,7 +49,7 @@ def command(
     size: int | None,
     framework: str | None,
 ) -> int:
-    """Print the output of TASK (a name, id or id prefix).
+    """Print the output of TASK (a number, name or ID).
 
     \b
     Examples:
@@ -60,13 +60,13 @@ def command(
     name was used again after a task ended, the latest launch is shown. The bytes are written
     unchanged to stdout, even with --stderr.
     """
-    from mesos_py.cli import find
+    from mesos_py.cli import instances
 
     if lines is not None and size is not None:
         raise InvalidValue("--tail", lines, "cannot be given together with --bytes")
     if from_stderr and path is not None:
         raise InvalidValue("--file", path, "cannot be given together with --stderr")
-    found = find.task_or_ended(client, task, framework)
+    found = instances.task_to_read(client, task, framework)
     name = path or ("stderr" if from_stderr else "stdout")
     offset = 0
     if lines is not None:

@@ -39,17 +39,17 @@ def command(
       mesos-py signal HUP web                 # one task
       mesos-py signal USR1 --framework train  # every task of a `run`
 
-    TASK is a name, id or id prefix. The signal goes through shell scripts to the program that they
+    TASK is a number, name or ID. The signal goes through shell scripts to the program that they
     run, but not to that program's children. A program gets HUP, USR1 and USR2 only if it handles
     them. Exits with 5 if only some of the tasks could get the signal.
     """
-    from mesos_py.cli import find
+    from mesos_py.cli import find, instances
     from mesos_py.model.stopping import signal_name
     from mesos_py.model.task_states import TASK_KILLING, TASK_RUNNING
 
     name = signal_name("SIGNAL", signal)
     if tasks:
-        found = [find.task(client, each, framework, prefer_live=True) for each in tasks]
+        found = [instances.task_to_change(client, each, framework) for each in tasks]
     elif framework is None:
         raise click.UsageError("give a TASK or --framework")
     else:

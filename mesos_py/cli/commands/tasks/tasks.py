@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import completers, output
 from mesos_py.cli.names import short_ids
 from mesos_py.cli.options import DURATION, json_option, with_master
@@ -122,8 +123,7 @@ def command(
         and (agent_id is None or each.agent_id.value == agent_id)
     ]
     _fill_hostnames(client, listed)
-    if as_json:
-        _fill_users(client, listed)
+    _fill_users(client, listed)
     ended = [row for row in listed if row["ended"]]
     omitted = max(0, len(ended) - limit) if limit else 0
     if omitted:
@@ -199,23 +199,28 @@ def _states(text: str | None) -> set[TaskState.ValueType] | None:
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
     """Return the columns of the task table, with ages relative to `now`."""
     agents = short_ids([row["agent_id"] for row in listed])
-    # Most tasks have no health check, so show the column only when needed.
-    health = [Column("HEALTH", _health)] if any(_health(row) for row in listed) else []
     devices = [Column("DEVICES", _devices, _short_devices)] if any(map(_devices, listed)) else []
+
+    def if_used(title: str, text: Callable[[Row], str], *, right: bool = False) -> list[Column]:
+        return [Column(title, text, right=right)] if any(map(text, listed)) else []
+
     return [
         Column("ID", lambda row: row["id"]),
         Column("STATE", _state),
-        *health,
+        *if_used("HEALTH", _health),
+        *if_used("NUMBER", lambda row: row.get("number") or ""),
+        *if_used("USER", lambda row: row.get("user") or ""),
         Column(
             "AGENT",
-            lambda row: row["hostname"] or row["agent_id"],
-            lambda row: row["hostname"] or agents[row["agent_id"]],
+            lambda row: agent_name(row["hostname"] or row["agent_id"]),
+            lambda row: agent_name(row["hostname"] or agents[row["agent_id"]]),
         ),
         Column("CPUS", lambda row: output.amount(row["resources"].get("cpus")), right=True),
         Column("MEM", lambda row: output.amount(row["resources"].get("mem")), right=True),
+        *if_used("GPUS", _gpus, right=True),
         *devices,
         Column("AGE", lambda row: output.age(row["started"] or row["launched"], now), right=True),
-        *([Column("LENT-FOR", _paused, right=True)] if any(map(_paused, listed)) else []),
+        *if_used("LENT-FOR", _paused, right=True),
         Column("EXIT", _exit, right=True),
         Column("MESSAGE", _message, loose=True),
     ]
@@ -231,6 +236,10 @@ def _message(row: Row) -> str:
 
 def _paused(row: Row) -> str:
     return output.age(0, row["paused_seconds"]) if row.get("paused_seconds") else ""
+
+
+def _gpus(row: Row) -> str:
+    return output.amount(count) if (count := row["resources"].get("gpus")) else ""
 
 
 def _devices(row: Row) -> str:

@@ -7,7 +7,8 @@ from tests.unit.mesos_py.cli.fake_master import CLUSTER, agent, task
 def test_tasks_asks_for_active_tasks_and_their_agents(master, cli):
     master.agents, master.tasks = [agent(0), agent(1)], [task("a"), task("b")]
     assert cli("tasks").code == 0
-    tasks, agents = master.calls
+    tasks, agents, users = master.calls
+    assert users.type == Call.GET_FRAMEWORKS
     assert tasks.get_tasks == Call.GetTasks(max_completed=1)
     assert agents.agent_filter.agent_ids == [f"{CLUSTER}-S0"]
 

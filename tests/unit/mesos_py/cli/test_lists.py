@@ -57,6 +57,7 @@ def test_task_json_row_contains_all_fields(master, cli):
         {
             "id": "t",
             "name": "my task",
+            "number": None,
             "framework_id": F0,
             "agent_id": A0,
             "state": "TASK_FAILED",
@@ -100,6 +101,16 @@ def test_paused_task_is_listed_as_paused_with_the_reason(master, cli):
     assert (row[1], row[-3], row[-1]) == ("LENDING", "45s", "for-short-work")
 
 
+def test_task_table_shows_the_user_the_gpus_and_the_name_of_a_local_agent(master, cli):
+    master.agents.append(fake.agent(0))
+    master.agents[0].agent_info.hostname = "127.50.0.3"
+    master.tasks.append(
+        fake.task("t", user="ann", resources=Resources.parse("cpus:1;mem:1;gpus:2").to_proto())
+    )
+    row = dict(zip(*cli("tasks").table, strict=False))
+    assert (row["USER"], row["AGENT"], row["GPUS"]) == ("ann", "agent-3", "2")
+
+
 def test_unknown_task_fields_are_null_in_json(master, cli):
     master.tasks.append(fake.task("t", state=TASK_STAGING, statuses=[]))
     (row,) = cli("tasks", "--json").json
@@ -107,6 +118,7 @@ def test_unknown_task_fields_are_null_in_json(master, cli):
     assert nulls == {
         "source", "reason", "message", "exit_code", "signal", "pid", "launched", "started",
         "ended", "user", "role", "executor_id", "healthy", "check", "hostname", "pause_message",
+        "number",
     }  # fmt: skip
 
 

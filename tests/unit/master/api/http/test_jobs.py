@@ -9,6 +9,12 @@ from tests.kit.master.http_app import http_master
 JOB = json.dumps({"job": {"name": "shop/web", "type": "service", "command": "true"}}).encode()
 
 
+async def test_resolving_a_name_does_not_start_the_job_scheduler():
+    async with http_master() as master:
+        assert await master.page("/jobs/v1/jobs:resolve?name=1") == {"work": None}
+        assert not master.jobs.is_started
+
+
 async def test_applied_job_is_served_under_both_path_prefixes():
     async with http_master() as master:
         assert (await master.ask("/jobs/v1/jobs", JOB))[0].status == 200
