@@ -229,6 +229,9 @@ class JobRun(Run):
         job = {"name": name, "type": "service", "command": "true", "cpus": 0.1, "mem": "32MB"}
         job |= {"user": info.user or "root", "role": info.role, "secret_env": ["KEY"]}
         body = {"job": job, "secrets": {"env": {"KEY": SECRET}}}
+        if principal not in (owner, ADMIN):
+            self.apply_namesake(principal, name, body)
+            return
         with contextlib.suppress(Conflict, Forbidden):
             self.cluster.request(principal, "POST", "/jobs", body)
             require_own(principal, name, "the definition of")
@@ -236,6 +239,21 @@ class JobRun(Run):
             assert job["role"] in self.oracle.roles[owner]
         # Let the other steps try to take over the jobs' frameworks.
         self.ids += [each for each in self.cluster.world.cluster.frameworks if each not in self.ids]
+
+    def apply_namesake(self, principal, name, body):
+        """Check that applying another owner's name can only create a job of the caller's own."""
+        request, job = self.cluster.request, body["job"]
+        # The other checks infer a task's owner from its name, so this job must launch nothing.
+        job["instances"] = 0
+        before = request(ADMIN, "GET", f"/jobs/{name}:export")
+        with contextlib.suppress(Forbidden):
+            reply = request(principal, "POST", "/jobs", body)
+            assert (reply["name"], reply["created"]) == (f"{name}@{principal}", True)
+            assert request(principal, "GET", f"/jobs/{name}")["owner"] == principal
+            assert job["user"] in self.oracle.users[principal]
+            assert job["role"] in self.oracle.roles[principal]
+            request(ADMIN, "DELETE", f"/jobs/{reply['name']}")
+        assert request(ADMIN, "GET", f"/jobs/{name}:export") == before
 
     def use_job(self):
         principal, name = self.principal(), self.rng.choice(self.job_names() or ["none"])
