@@ -96,6 +96,25 @@ def test_principal_that_cannot_be_part_of_a_name_is_refused(world, action, targe
         world.apply(service(user="second"))
 
 
+def test_apply_does_not_warn_of_a_hidden_job_with_the_same_name(world):
+    act_without(world, Action.VIEW_TASKS)
+    world.apply(service(user="second"))
+    act_without(world, Action.VIEW_TASKS, on="second", principal="deputy")
+    assert "--owner" not in str(world.apply(service(user="first"))["warnings"])
+
+
+def test_deleting_a_hidden_job_does_not_bind_references_to_its_owner(world):
+    act_without(world, Action.VIEW_FRAMEWORKS)
+    world.apply(service("child", user="second", after=["web"]))
+    world.principal = "ann"
+    world.delete("web")
+    world.run_for(30)
+    world.principal = "bob"
+    world.deploy(service(user="second"))
+    world.run_for(5)
+    assert world.alive("child")
+
+
 def test_versions_that_ran_as_a_hidden_user_are_omitted(world):
     world.deploy(service(user="second"))
     assert len(world.get("/apps/web/versions")["versions"]) == 2
