@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from mesos_py.cli import find, history, work
 from mesos_py.cli.names import MAX_LISTED
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
+from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.model.task_units import unit_labels
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID, NUMBER, TASK_ID, Work
@@ -164,6 +164,8 @@ def _last_task(client: OperatorClient, found: Work, text: str) -> Task:
 def live_task(client: OperatorClient, found: Work, index: int | None) -> Task:
     """Return the live task of a job or submission. `index` is the value of --index."""
     index = found.selection(index)
+    if found.match == "number" and not found.task_prefix:
+        raise UnsupportedProtocol("this master is too old to find a task by number; name the job")
     see = f"see `mesos-py job status {found.number}`"
     if found.job is None or not found.is_active:
         raise Conflict(f"submission {found.number} has ended; {see}")
@@ -201,11 +203,12 @@ def choose(job: _Json, index: int | None, number: int | None = None) -> _Json:
     if len(found) == 1:
         return dict(found[0])
     has_one_run = len({each["run"] for each in found}) == 1
-    how = "its task ID"
-    if has_one_run:
-        how = f"NUMBER_INDEX, such as {number}_{found[0]['index']}" if number else how
-        how += " (or --index in `exec`)"
-    text = f"job {name!r} has {len(found)} instances; choose one with {how}: {_listed(found)}"
+    how = "give a task ID"
+    if has_one_run and number:
+        how = f"choose one, such as {number}_{found[0]['index']}"
+    elif has_one_run:
+        how += ", or in `exec` choose one with --index"
+    text = f"job {name!r} has {len(found)} instances; {how}: {_listed(found)}"
     raise Conflict(text, ids=[each["task_id"] for each in found])
 
 

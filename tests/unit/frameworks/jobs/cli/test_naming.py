@@ -193,4 +193,5 @@ def test_master_without_the_resolver_still_finds_jobs_and_numbers(lab, cli, monk
     lab.start(instances=2)
     assert lab.live("sweep-1", 1) == "sweep-1/1"
     assert [cli("job", "status", each).code for each in ("1_1", "sweep-1", "sweep")] == [0, 0, 1]
+    assert "too old" in cli("job", "exec", "1_1", "true").err
     assert cli("job", "cancel", "sweep-1").code == 0
