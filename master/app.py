@@ -43,6 +43,8 @@ from master.registry.location import Location
 from master.registry.memory import MemoryStorage
 from master.registry.restoring import SettledStorage
 from master.registry.sqlite import SqliteStorage
+from master.relay.flags import stream_limit
+from master.relay.service import RelayService
 from master.security import make_guard
 from master.term import ALLOCATORS, Term, TermContext, make_allocator
 from master.uploads import pins
@@ -172,10 +174,9 @@ class MasterDaemon:
             )
             stats = MasterMetrics(leadership, flags.work_dir)
             advertised = mesos_compat.as_texts(flags)
-            server.serve(
-                self._leader_state,
-                OperatorRouter(self._leader_state, advertised, stats.local, uploads, self._guard),
-            )
+            state, relay = self._leader_state, self._start_relay(stack, server, http)
+            router = OperatorRouter(state, advertised, stats.local, uploads, self._guard, relay)
+            server.serve(state, router)
             self._start_backups(stack, server, leadership, uploads)
             http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)
@@ -219,6 +220,7 @@ class MasterDaemon:
         parse_networks(flags.v0_callback_networks)
         check_backup_flags(flags)
         count_front_ends(flags, flags.front)
+        stream_limit(flags, flags.front)
         make_allocator(flags, parse_weights(flags.weights))
         if flags.usage_half_life_s and flags.allocator not in ALLOCATORS:
             log.warning(
@@ -266,6 +268,17 @@ class MasterDaemon:
 
             pool = FrontEndPool(server.server, count, flags.front_end_threshold, flags.log_format)
             self._front_ends = server.server.front_ends = pool
+
+    def _start_relay(
+        self, stack: contextlib.AsyncExitStack, server: GrpcServer, http: MasterHttpServer
+    ) -> RelayService | None:
+        """Serve relayed connections on the gRPC port, unless the relay is off."""
+        if not (limit := stream_limit(self.flags, self.flags.front)):
+            return None
+        relay = RelayService(self._guard, limit, http.server.adopt)
+        stack.push_async_callback(relay.close)
+        server.server.divert(relay.take)
+        return relay
 
     def _start_history(self, stack: contextlib.AsyncExitStack) -> None:
         """Set up the task history unless it is disabled. Raises InvalidValue."""

@@ -10,6 +10,7 @@ from master.allocation_flags import AllocationFlags, first_offer_timeout_s
 from master.api.frontend.flags import FrontEndFlags
 from master.backup.flags import BackupFlags
 from master.core.state.cluster import Options
+from master.relay.flags import RelayFlags
 from master.security import MasterSecurityFlags, realms_of
 from master.transaction_flags import TransactionFlags, limits_of
 from master.uploads.flags import UploadFlags
@@ -26,7 +27,13 @@ ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
 @dataclass(frozen=True)
 class MasterFlags(
-    FrontEndFlags, BackupFlags, UploadFlags, TransactionFlags, AllocationFlags, MasterSecurityFlags
+    RelayFlags,
+    FrontEndFlags,
+    BackupFlags,
+    UploadFlags,
+    TransactionFlags,
+    AllocationFlags,
+    MasterSecurityFlags,
 ):
     """The configuration of a master."""
 

@@ -54,6 +54,7 @@ from mesos_py.v1.transfer_pb2 import (
     GetUploadRequest,
     PutUploadRequest,
     PutUploadResponse,
+    RelayRequest,
     UploadChunk,
 )
 
@@ -132,9 +133,9 @@ class OperatorClient:
 
     def close(self) -> None:
         """Close all connections. Idempotent."""
-        for channel in self._channels.values():
+        channels, self._channels = self._channels, {}
+        for channel in list(channels.values()):
             channel.close()
-        self._channels.clear()
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -684,6 +685,15 @@ class OperatorClient:
                 request, timeout=timeout_s, metadata=self.identity.metadata()
             )
         )
+
+    def relay_ticket(self, request: RelayRequest) -> tuple[Address, bytes]:
+        """Make a raw OpenRelay call. Return the address to connect to, and the bytes to send."""
+        ticket = self._call_leader(
+            lambda stub, timeout_s: stub.OpenRelay(
+                request, timeout=timeout_s, metadata=self.identity.metadata()
+            )
+        )
+        return cast(Address, self._leader), ticket.preamble
 
     def call_jobs(
         self, request: jobs_pb2.Request, wait_s: float = 0.0, *, is_probe: bool = False

@@ -21,9 +21,10 @@ from master.api.operator.service import OperatorService
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from master.jobs.host import JobHost, realm_for
+from master.relay.service import RelayService
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
-from mesos_py.errors import MesosPyError, NotLeader
+from mesos_py.errors import MesosPyError, NotLeader, Refused
 from mesos_py.model import job_credentials
 from mesos_py.security.caller import Caller, Login
 from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
@@ -156,8 +157,10 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         metrics: Callable[[], list[pb.Metric]],
         uploads: UploadService,
         guard: Guard | None = None,
+        relay: RelayService | None = None,
     ) -> None:
         self._uploads = uploads
+        self._relay = relay
         self._guard = guard or Guard()
         self._leader_state = leader_state
         self._flags = flags
@@ -228,6 +231,14 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
             if (jobs := self._leader_state.jobs) is None:
                 raise self._leader_state.not_leader()
             return await jobs.forward(caller, request)
+
+    async def OpenRelay(
+        self, request: transfer_pb2.RelayRequest, context: Context
+    ) -> transfer_pb2.RelayTicket:
+        async with self._leading(context, Realm.FRAMEWORKS) as (operator, caller):
+            if self._relay is None:
+                raise Refused("the relay is off; it needs --front lean and --relay-streams above 0")
+            return self._relay.issue(operator.cluster, request, caller)
 
     @contextlib.asynccontextmanager
     async def _leading(

@@ -6,23 +6,29 @@ import asyncio
 import codecs
 import contextlib
 import hmac
-import itertools
 import os
 import secrets
 import ssl
 import sys
 import threading
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Any, Final
 
+from mesos_py.errors import MesosPyError
 from mesos_py.futures import wire
 from mesos_py.futures.wire import Frame, Kind
+from mesos_py.streams.racing import first_of
+from mesos_py.streams.relay import Detour
+from mesos_py.streams.sockets import keep_alive
 
 _CONNECT_S: Final = 10.0
+_RETRY_S: Final = 0.5
 _STREAMS: Final[dict[int, str]] = {Kind.STDOUT: "stdout", Kind.STDERR: "stderr"}
 
 # The last frame of a message, and the data of all its frames.
 Reply = tuple[Frame, list[bytes]]
+# The streams of a connection, and whether it goes through the relay.
+_Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter, bool]
 
 _writers: set[asyncio.StreamWriter] = set()
 
@@ -41,7 +47,8 @@ def _disconnect_fork() -> None:
             os.close(null)
 
 
-os.register_at_fork(after_in_child=_disconnect_fork)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_disconnect_fork)
 
 
 class IoThread:
@@ -67,9 +74,6 @@ class Link:
     """The connection to one worker. `received` and `closed` are called on the I/O thread.
 
     Both sides prove their identity with a token before anything is unpickled.
-
-    Attributes:
-        problem: Why the latest attempt to connect failed, or "".
     """
 
     def __init__(
@@ -79,7 +83,7 @@ class Link:
         closed: Callable[[], None],
     ) -> None:
         self.client_token, self.worker_token = secrets.token_hex(), secrets.token_hex()
-        self.problem = ""
+        self._problems: dict[str, str] = {}
         self._loop = loop
         self._received = received
         self._closed = closed
@@ -87,11 +91,22 @@ class Link:
         self._replies: list[Reply] = []
         self._task: asyncio.Task[None] | None = None
 
-    def open(self, hosts: Sequence[str], port: int, tls: ssl.SSLContext | None) -> None:
-        """Try the addresses in turn until one answers or the link is closed. Idempotent."""
+    @property
+    def problem(self) -> str:
+        """Why the latest attempts to connect failed, or ""."""
+        return "; ".join(self._problems.copy().values())
+
+    def open(
+        self,
+        hosts: Sequence[str],
+        port: int,
+        tls: ssl.SSLContext | None,
+        detour: Detour | None = None,
+    ) -> None:
+        """Try the addresses and the relay until one answers or the link is closed. Idempotent."""
 
         def start() -> None:
-            self._task = self._task or self._loop.create_task(self._run(hosts, port, tls))
+            self._task = self._task or self._loop.create_task(self._run(hosts, port, tls, detour))
 
         self._loop.call_soon_threadsafe(start)
 
@@ -101,30 +116,74 @@ class Link:
     def close(self) -> None:
         self._loop.call_soon_threadsafe(lambda: self._task and self._task.cancel())
 
-    async def _run(self, hosts: Sequence[str], port: int, tls: ssl.SSLContext | None) -> None:
-        name = wire.TLS_NAME if tls else None
-        for attempt, host in enumerate(itertools.cycle(hosts)):
-            with contextlib.ExitStack() as stack:
-                try:
-                    async with asyncio.timeout(_CONNECT_S):
-                        reader, writer = await asyncio.open_connection(
-                            host, port, ssl=tls, server_hostname=name, limit=wire.CHUNK_BYTES
-                        )
-                        _writers.add(writer)
-                        stack.callback(writer.transport.abort)
-                        stack.callback(_writers.discard, writer)
-                        await self._authenticate(reader, writer)
-                except (EOFError, OSError, UnicodeError) as error:
-                    self.problem = f"cannot connect to {host}:{port}: {error!r}"
-                else:
-                    self.problem = ""
-                    stack.callback(self._loop.call_soon, self._closed)
-                    stack.callback(self._loop.create_task(self._write(writer)).cancel)
-                    with contextlib.suppress(EOFError, OSError):
-                        await self._read(reader)
-                    return
+    async def _run(
+        self, hosts: Sequence[str], port: int, tls: ssl.SSLContext | None, detour: Detour | None
+    ) -> None:
+        with contextlib.ExitStack() as stack:
+            # The worker accepts only one connection, so the routes can race.
+            routes = []
+            if detour is None or detour.relay.mode != "always":
+                routes.append(self._directly(stack, hosts, port, tls))
+            if detour is not None and detour.relay.mode != "never":
+                routes.append(self._through_relay(stack, detour, tls))
+            reader, writer, is_relayed = await first_of(*routes)
+            if detour is not None:
+                detour.relay.is_needed = is_relayed
+            self._problems = {}
+            stack.callback(self._loop.call_soon, self._closed)
+            stack.callback(self._loop.create_task(self._write(writer)).cancel)
+            with contextlib.suppress(EOFError, OSError):
+                await self._read(reader)
+
+    async def _directly(
+        self,
+        stack: contextlib.ExitStack,
+        hosts: Sequence[str],
+        port: int,
+        tls: ssl.SSLContext | None,
+    ) -> _Connection:
+        attempt = 0
+        while True:
+            host = hosts[attempt % len(hosts)]
+            try:
+                return *await self._connect(stack, tls, host=host, port=port), False
+            except (EOFError, OSError, UnicodeError) as error:
+                self._problems["direct"] = f"cannot connect to {host}:{port}: {error!r}"
             # Retry, because the task is reported as running before the worker listens on its port.
-            await asyncio.sleep(min(0.005 + 0.002 * attempt, 0.5))
+            await asyncio.sleep(min(0.005 + 0.002 * attempt, _RETRY_S))
+            attempt += 1
+
+    async def _through_relay(
+        self, stack: contextlib.ExitStack, detour: Detour, tls: ssl.SSLContext | None
+    ) -> _Connection:
+        relay = detour.relay
+        while True:
+            await asyncio.sleep(_CONNECT_S if relay.is_needed is False else _RETRY_S)
+            try:
+                with await relay.open(detour.request) as opened:
+                    if not relay.is_needed and relay.mode != "always":
+                        # The worker listens now. Give the direct route another turn, because a
+                        # direct connection survives a restart of the master.
+                        await asyncio.sleep(2 * _RETRY_S)
+                    return *await self._connect(stack, tls, sock=opened.dup()), True
+            except (EOFError, OSError, MesosPyError) as error:
+                self._problems["relay"] = f"cannot connect through the master: {error}"
+
+    async def _connect(
+        self, owner: contextlib.ExitStack, tls: ssl.SSLContext | None, **where: Any
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        name = wire.TLS_NAME if tls else None
+        with contextlib.ExitStack() as stack:
+            async with asyncio.timeout(_CONNECT_S):
+                reader, writer = await asyncio.open_connection(
+                    **where, ssl=tls, server_hostname=name, limit=wire.CHUNK_BYTES
+                )
+                _writers.add(writer)
+                stack.callback(writer.transport.abort)
+                stack.callback(_writers.discard, writer)
+                await self._authenticate(reader, writer)
+            owner.push(stack.pop_all())
+        return reader, writer
 
     async def _authenticate(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -134,7 +193,7 @@ class Link:
         if not hmac.compare_digest(given, self.worker_token.encode()):
             raise ConnectionError("another program answered")
         if connection := writer.get_extra_info("socket"):
-            wire.keep_alive(connection)
+            keep_alive(connection)
 
     async def _write(self, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):

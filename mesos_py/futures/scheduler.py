@@ -39,13 +39,16 @@ from mesos_py.futures.links import IoThread, Link, Reply
 from mesos_py.futures.script_modules import ScriptModules
 from mesos_py.futures.settings import CallOptions, Settings
 from mesos_py.futures.wire import Frame, Kind
+from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from mesos_py.pools.exit_status import describe_exit, memory_hint
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.pools.task_secrets import is_secure
 from mesos_py.scheduler.outcomes import describe_status, has_ended
+from mesos_py.streams.relay import Detour, Relay
 from mesos_py.telemetry import logs
+from mesos_py.v1.transfer_pb2 import RelayRequest
 from mesos_py.wait_reasons import fetch_findings, main_reason
 
 log = logs.get("futures")
@@ -109,6 +112,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         *,
         connect_timeout_s: float | None,
     ) -> None:
+        self._relay = Relay(OperatorClient(settings.master, identity=settings.identity))
         framework = self._framework = FrameworkInfo(
             name=settings.name,
             user=settings.user,
@@ -273,7 +277,10 @@ class CallScheduler(PoolScheduler[CallPool]):
             networks = status.container_status.network_infos
             ips = [each.ip_address for network in networks for each in network.ip_addresses]
             hosts = [worker.loopback] if worker.loopback else [*ips, worker.host]
-            worker.link.open(hosts, worker.port, self._tls)
+            request = RelayRequest(
+                framework_id=self._driver.framework_id, task_id=worker.name, port=worker.port
+            )
+            worker.link.open(hosts, worker.port, self._tls, Detour(self._relay, request))
 
     def _on_lost(self, lost: LostExecutor) -> None:
         self._exiting.discard(lost.executor_id)
@@ -446,6 +453,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._workers.clear()
         self._driver.stop()
         self._io.stop()
+        self._relay.master.close()
         for call_id in list(self._pending):
             # Failing a future runs the user's done callbacks, which may raise anything, even
             # SystemExit.

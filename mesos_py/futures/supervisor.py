@@ -28,6 +28,7 @@ from mesos_py.base.syscalls import memfd_create
 from mesos_py.futures import wire
 from mesos_py.futures.wire import Frame, Kind
 from mesos_py.pools.exit_status import describe_exit, memory_hint
+from mesos_py.streams.sockets import keep_alive
 
 _CLIENT_WAIT_S: Final = 30.0
 # If a batch runs for longer than this, its unstarted calls are handed back to the client.
@@ -263,7 +264,7 @@ async def _accept(settings: dict[str, Any]) -> _Streams:
             async with asyncio.timeout(_CLIENT_WAIT_S):
                 given = await reader.readexactly(len(token))
             if hmac.compare_digest(given, token) and not accepted.done():
-                wire.keep_alive(writer.get_extra_info("socket"))
+                keep_alive(writer.get_extra_info("socket"))
                 writer.write(settings["worker_token"].encode())
                 accepted.set_result((reader, writer))
                 return

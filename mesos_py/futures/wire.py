@@ -6,7 +6,6 @@ contiguous copy of a large value.
 
 from __future__ import annotations
 
-import socket
 import struct
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
@@ -67,14 +66,3 @@ async def read_frame(reader: asyncio.StreamReader) -> Frame:
     """Read one frame. Raises EOFError or OSError if the connection ends."""
     kind, call_id, seconds, more, length = HEADER.unpack(await reader.readexactly(HEADER.size))
     return Frame(kind, call_id, seconds, more, await reader.readexactly(length))
-
-
-def keep_alive(connection: socket.socket) -> None:
-    """Enable TCP keepalive, to close an idle connection two minutes after the peer host dies.
-
-    Unlike a heartbeat, this tolerates a peer that is merely busy or paused.
-    """
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 9)):
-        if hasattr(socket, name):
-            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

@@ -219,6 +219,11 @@ class HttpServer:
 
     # ---- Connections ---------------------------------------------------------------
 
+    async def adopt(self, connection: socket.socket) -> None:
+        """Serve a connection that was accepted on another port. Raises OSError."""
+        tls = self.guard.tls.context("http/1.1") if self.guard.tls is not None else None
+        await asyncio.get_running_loop().connect_accepted_socket(self._accept, connection, ssl=tls)
+
     def _accept(self) -> asyncio.Protocol:
         server = self._runner.server if self._runner is not None else None
         if server is None:

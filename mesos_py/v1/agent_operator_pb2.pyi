@@ -307,6 +307,11 @@ class Call(_message.Message):
         CONTAINER_ID_FIELD_NUMBER: _builtins.int
         COMMAND_FIELD_NUMBER: _builtins.int
         CONTAINER_FIELD_NUMBER: _builtins.int
+        JOIN_TASK_FIELD_NUMBER: _builtins.int
+        join_task: _builtins.bool
+        """Makes the session a part of its task: it starts in the directory that the task has entered,
+        and the programs that it leaves behind run until the task ends.
+        """
         @_builtins.property
         def container_id(self) -> _types_pb2.ContainerID: ...
         @_builtins.property
@@ -319,10 +324,11 @@ class Call(_message.Message):
             container_id: _types_pb2.ContainerID | None = ...,
             command: _types_pb2.CommandInfo | None = ...,
             container: _types_pb2.ContainerInfo | None = ...,
+            join_task: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "container_id", b"container_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "container_id", b"container_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "container_id", b"container_id", "join_task", b"join_task"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -77,6 +77,11 @@ class OperatorServiceStub(object):
                 request_serializer=mesos__py_dot_v1_dot_jobs__pb2.Request.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_jobs__pb2.Response.FromString,
                 _registered_method=True)
+        self.OpenRelay = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/OpenRelay',
+                request_serializer=mesos__py_dot_v1_dot_transfer__pb2.RelayRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_transfer__pb2.RelayTicket.FromString,
+                _registered_method=True)
 
 
 class OperatorServiceServicer(object):
@@ -136,6 +141,12 @@ class OperatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def OpenRelay(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OperatorServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -178,6 +189,11 @@ def add_OperatorServiceServicer_to_server(servicer, server):
                     servicer.CallJobs,
                     request_deserializer=mesos__py_dot_v1_dot_jobs__pb2.Request.FromString,
                     response_serializer=mesos__py_dot_v1_dot_jobs__pb2.Response.SerializeToString,
+            ),
+            'OpenRelay': grpc.unary_unary_rpc_method_handler(
+                    servicer.OpenRelay,
+                    request_deserializer=mesos__py_dot_v1_dot_transfer__pb2.RelayRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_transfer__pb2.RelayTicket.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -396,6 +412,33 @@ class OperatorService(object):
             '/mesos_py.v1.operator.OperatorService/CallJobs',
             mesos__py_dot_v1_dot_jobs__pb2.Request.SerializeToString,
             mesos__py_dot_v1_dot_jobs__pb2.Response.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def OpenRelay(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/OpenRelay',
+            mesos__py_dot_v1_dot_transfer__pb2.RelayRequest.SerializeToString,
+            mesos__py_dot_v1_dot_transfer__pb2.RelayTicket.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,7 @@ class OperatorServiceStub:
     """Returns one chunk, which has no data at the end of the upload."""
     CallJobs: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]
     """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
+    OpenRelay: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.RelayRequest, _transfer_pb2.RelayTicket]
 
 @_typing.type_check_only
 class OperatorServiceAsyncStub(OperatorServiceStub):
@@ -70,6 +71,7 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     """Returns one chunk, which has no data at the end of the upload."""
     CallJobs: _aio.UnaryUnaryMultiCallable[_jobs_pb2.Request, _jobs_pb2.Response]  # type: ignore[assignment]
     """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
+    OpenRelay: _aio.UnaryUnaryMultiCallable[_transfer_pb2.RelayRequest, _transfer_pb2.RelayTicket]  # type: ignore[assignment]
 
 class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -134,5 +136,12 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_jobs_pb2.Response, _abc.Awaitable[_jobs_pb2.Response]]:
         """Serves the jobs API. An error of the job scheduler is a response, not a gRPC status."""
+
+    @_abc_1.abstractmethod
+    def OpenRelay(
+        self,
+        request: _transfer_pb2.RelayRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transfer_pb2.RelayTicket, _abc.Awaitable[_transfer_pb2.RelayTicket]]: ...
 
 def add_OperatorServiceServicer_to_server(servicer: OperatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -25,6 +25,7 @@ RESERVED_DESCRIPTORS: Final = 128
 RETRY_S: Final = 0.5
 # Connections accepted per event loop iteration.
 _BATCH: Final = 256
+_DEFER_S: Final = 3
 
 
 def listen(ip: str, port: int) -> socket.socket:
@@ -62,6 +63,10 @@ class Acceptor:
 
     def start(self) -> None:
         self._loop.add_reader(self._socket, self._accept)
+
+    def wait_for_data(self) -> None:
+        """Make the kernel hold back each connection until data arrives, or for _DEFER_S."""
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, _DEFER_S)
 
     async def close(self) -> None:
         """Stop listening, and wait until the accepted sockets are being served. Idempotent."""

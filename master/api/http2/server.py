@@ -67,6 +67,7 @@ class Http2Server:
         self._connections = ConnectionSet()
         self._calls: set[asyncio.Task[None]] = set()
         self.front_ends: FrontEnds | None = None
+        self._divert: Callable[[socket.socket], bool] = lambda _: False
 
     # --- grpc.aio.Server interface ---------------------------------------------------------------
 
@@ -129,9 +130,15 @@ class Http2Server:
         """The number of connections in this process, including unfinished handshakes."""
         return len(self._connections) + len(self._handshakes.timeouts)
 
+    def divert(self, take: Callable[[socket.socket], bool]) -> None:
+        """Offer each new connection to `take` first, once the client has sent its first bytes."""
+        self._divert = take
+        for acceptor in self._acceptors:
+            acceptor.wait_for_data()
+
     async def serve(self, accepted: socket.socket) -> None:
         """Serve a new connection, in a front end or in this process."""
-        if self.front_ends is not None and self.front_ends.take(accepted):
+        if self._divert(accepted) or (self.front_ends and self.front_ends.take(accepted)):
             return
         try:
             await asyncio.get_running_loop().connect_accepted_socket(self._connection, accepted)

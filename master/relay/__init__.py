@@ -1,0 +1,1 @@
+"""The relay, which carries streams between clients and tasks through the master's gRPC port."""

@@ -1,0 +1,46 @@
+"""TCP connections for long-lived interactive streams."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from typing import Final
+
+import aiohappyeyeballs
+
+# On macOS, TCP_KEEPIDLE is named TCP_KEEPALIVE.
+_KEEPALIVE: Final = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 9}
+
+
+def keep_alive(connection: socket.socket) -> None:
+    """Enable TCP keepalive, to close an idle connection two minutes after the peer host dies.
+
+    Unlike a heartbeat, this tolerates a peer that is merely busy or paused.
+    """
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in _KEEPALIVE.items():
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+async def dial(host: str, port: int) -> socket.socket:
+    """Return a non-blocking connection with keepalive. Raises OSError."""
+    loop = asyncio.get_running_loop()
+    try:
+        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except UnicodeError:
+        raise OSError(f"{host!r} is not a valid host name") from None
+    connection = await aiohappyeyeballs.start_connection(found, happy_eyeballs_delay=0.1)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    keep_alive(connection)
+    return connection
+
+
+def reason_of(error: OSError) -> str:
+    """Say why a connection failed. asyncio's own text has only the address."""
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    if error.errno and str(error.strerror).startswith(("Connect call", "Multiple exceptions")):
+        return os.strerror(error.errno)
+    return error.strerror or str(error) or "the connection was closed"
