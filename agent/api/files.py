@@ -11,7 +11,8 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import AsyncIterator, Callable, Generator, Iterator
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -229,12 +230,28 @@ class FileService(AgentFilesServicer):
             finally:
                 file.close()
             return
+        with self._following(key) as changed:
+            async for chunk in self._follow(key, parts, request, changed, allowed):
+                yield chunk
+
+    async def tail(
+        self, key: TaskKey, offset: int, max_lag: int
+    ) -> AsyncGenerator[agent_pb2.LogChunk]:
+        """Follow a task's stdout, skipping what is more than `max_lag` bytes before its end."""
+        request = agent_pb2.ReadLogRequest(offset=offset)
+        with self._following(key) as changed:
+            chunks = self._follow(key, ["stdout"], request, changed, None, max_lag)
+            async with contextlib.aclosing(chunks):
+                async for chunk in chunks:
+                    yield chunk
+
+    @contextlib.contextmanager
+    def _following(self, key: TaskKey) -> Iterator[asyncio.Event]:
         changed = asyncio.Event()
         followers = self._followers.setdefault(key, set())
         followers.add(changed)
         try:
-            async for chunk in self._follow(key, parts, request, changed, allowed):
-                yield chunk
+            yield changed
         finally:
             followers.discard(changed)
             if not followers:
@@ -265,7 +282,8 @@ class FileService(AgentFilesServicer):
         request: agent_pb2.ReadLogRequest,
         changed: asyncio.Event,
         allowed: MayRead,
-    ) -> AsyncIterator[agent_pb2.LogChunk]:
+        max_lag: int = sys.maxsize,
+    ) -> AsyncGenerator[agent_pb2.LogChunk]:
         file = await self._open_when_ready(key, parts, changed, allowed)
         try:
             with contextlib.ExitStack() as stack:
@@ -282,7 +300,7 @@ class FileService(AgentFilesServicer):
                     _, cut, end = await asyncio.to_thread(file.bounds)
                     if end < at:
                         at = cut  # the file was truncated
-                    async for chunk in _read_chunks(file, at, end, left):
+                    async for chunk in _read_chunks(file, max(at, end - max_lag), end, left):
                         at = chunk.offset + len(chunk.data)
                         yield chunk
                         if left:

@@ -22,6 +22,8 @@ from agent.api.master_link import MasterLink
 from agent.api.metrics import StartupInfo, serve_operator_api, usage_reader
 from agent.api.shell import Shell
 from agent.api.stdin import InputService
+from agent.api.streams.ports import Ports
+from agent.api.streams.terminals import Terminals
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
 from agent.containers.images.bundle import bundle_ids
@@ -154,7 +156,7 @@ async def wire(
     serve_operator_api(
         stack, server, core, used, metrics, http, startup, nested=nested, images=images
     )
-    _add_task_services(server, base, core, files, launcher, docker)
+    _add_task_services(server, http, base, core, files, launcher, docker)
     await server.start()
     usage = UsageCollector(core.state, used, SystemClock())
     return Components(core, shell, link, launcher, docker, sandboxes, usage, http.port)
@@ -293,16 +295,19 @@ def _nested_containers(
 
 def _add_task_services(
     server: grpc.aio.Server,
+    http: AgentHttp,
     base: Foundation,
     core: AgentCore,
     files: FileService,
     launcher: Launcher,
     docker: DockerLauncher | None,
 ) -> None:
-    """Add the gRPC services for the files, stdin and history of tasks."""
+    """Add the services for the files, stdin, streams and history of tasks."""
     agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
     writers = [each.stdin for each in (launcher, docker) if each is not None]
     stdin = InputService(core.find_task, writers, files.output.expect_echo, base.logins)
     agent_pb2_grpc.add_AgentInputServicer_to_server(stdin, server)
+    ports = None if NestedPolicy(base.flags.nested_containers) is NestedPolicy.OFF else Ports()
+    http.streams.open(core.state, Terminals(core.state, files, stdin), ports)
     history = HistoryService(base.history, core.state, base.logins)
     agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)

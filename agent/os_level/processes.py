@@ -50,7 +50,9 @@ class Exited(NamedTuple):
 class _Group:
     """The processes of one container."""
 
-    __slots__ = ("container_id", "has_ended", "in_grace", "is_spared", "orphans", "pid", "status")
+    __slots__ = (
+        *("container_id", "has_ended", "heir", "in_grace", "is_spared", "orphans", "pid", "status"),
+    )
 
     def __init__(self, container_id: str, pid: int) -> None:
         self.container_id = container_id
@@ -64,6 +66,8 @@ class _Group:
         # Whether `spare` was called. If so, this module does not send SIGTERM to new orphans during
         # the grace period, because the caller signals the processes itself.
         self.is_spared = False
+        # The id of another container that adopts this container's orphans, or "".
+        self.heir = ""
 
 
 class Processes:
@@ -118,6 +122,15 @@ class Processes:
         group = _Group(container_id, pid)
         self._groups[container_id] = group
         self._owner[pid] = group
+
+    def pid_of(self, container_id: str) -> int:
+        """Return the pid of a tracked container's main process."""
+        return self._groups[container_id].pid
+
+    def pass_orphans(self, container_id: str, heir_id: str) -> None:
+        """Let a container's orphans live as long as the container `heir_id`."""
+        if (group := self._groups.get(container_id)) is not None:
+            group.heir = heir_id
 
     def leader_alive(self, container_id: str) -> bool:
         """Return whether the container's main process is unreaped, so its pid is still valid."""
@@ -242,7 +255,8 @@ class Processes:
             except ProcessLookupError:
                 continue
             if group is None and (marked := container_of(pid, self._marker)) is not None:
-                group = self._groups.get(marked)
+                # The id of a nested container starts with the id of its task's container.
+                group = self._groups.get(marked) or self._groups.get(marked.partition("..")[0])
             elif group is None:
                 if now_s > before.get(pid, now_s):
                     self._unrelated.add(pid)
@@ -250,7 +264,7 @@ class Processes:
                     until_s = now_s + _identify_timeout_s(pid)
                     self._unidentified[pid] = min(until_s, before.get(pid, until_s))
             if group is not None:
-                self._owner[pid] = group
+                group = self._owner[pid] = self._groups.get(group.heir, group)
                 group.orphans.add(pid)
                 found = True
                 if group.in_grace and not group.is_spared:

@@ -68,6 +68,8 @@ class StartRequest(TypedDict):
     stdin: NotRequired[str]
     # Whether the warden should save this request for command probes.
     probed: NotRequired[bool]
+    # Whether a nested container's remaining processes pass to its task instead of being killed.
+    keeps_orphans: NotRequired[bool]
 
 
 def for_joining(request: StartRequest, pid: int) -> StartRequest:

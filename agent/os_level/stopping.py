@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from agent.os_level.processes import marked_container, read_file, stat_fields
@@ -84,12 +84,14 @@ class ProcessTable:
         known: Mapping[int, int],
         *,
         nested: bool = True,
+        excluded: Collection[int] = (),
     ) -> list[list[Process]]:
         """Return a container's processes, except its output relay, with parents before children.
 
         `main` and `ticks` identify the main process. `known` has the start times of processes that
         were found before, by pid. These processes are included even if they have since been
-        orphaned. If `nested` is set, the processes of nested containers are included too.
+        orphaned. If `nested` is set, the processes of nested containers are included too, except
+        for the processes in `excluded` and their descendants.
         """
         table, children = self._by_pid, self._children
         # A pid is not reused while its session has members.
@@ -101,6 +103,7 @@ class ProcessTable:
             or known.get(each.pid) == each.ticks
             or (each.ticks >= ticks and self._is_marked_orphan(each, container_id, ticks, nested))
         ]
+        found = [each for each in found if each.pid not in excluded]
         members = {each.pid: each for each in found}
         while found:
             new = [each for each in children[found.pop().pid] if each.pid not in members]

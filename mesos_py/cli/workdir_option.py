@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from mesos_py.cli.env_option import require_text
 from mesos_py.errors import InvalidValue
+from mesos_py.model.entry_scripts import CHDIR
 
 if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import CommandInfo
-
-# Takes a directory and a command. A bad directory gives 126, since 127 means "command not found".
-_SCRIPT: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
 
 
 def in_directory(command: CommandInfo, option: str, directory: str) -> None:
     """Change a command so that it enters a directory first. Raises InvalidValue."""
     line = ["/bin/sh", "-c", command.value] if command.shell else list(command.arguments)
-    command.arguments[:] = ["sh", "-c", _SCRIPT, "sh", as_path(option, directory), *line]
+    command.arguments[:] = ["sh", "-c", CHDIR, "sh", as_path(option, directory), *line]
     command.shell, command.value = False, "/bin/sh"
 
 
 def as_shell_text(words: list[str]) -> str:
     """Quote a program and its arguments, showing the wrapper of `in_directory` as a plain `cd`."""
-    if words[:4] != ["/bin/sh", "-c", _SCRIPT, "sh"] or not words[5:]:
+    if words[:4] != ["/bin/sh", "-c", CHDIR, "sh"] or not words[5:]:
         return shlex.join(words)
     return f"cd {shlex.quote(words[4])} && {shlex.join(words[5:])}"
 

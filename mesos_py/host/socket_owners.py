@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-# Sockets in other states may have been closed, and then show uid 0.
-_ESTABLISHED: Final = "01"
+# The inode of a socket that its owner has closed. Such a socket may show uid 0.
+_CLOSED: Final = "0"
 
 
 def peer_uid(peer: Sequence[Any], local: Sequence[Any]) -> int | None:
@@ -18,12 +18,12 @@ def peer_uid(peer: Sequence[Any], local: Sequence[Any]) -> int | None:
     The arguments are the socket addresses of an accepted connection. Blocks.
     """
     for table, size in (("tcp", 4), ("tcp6", 16)):
-        wanted = [_format(peer, size), _format(local, size), _ESTABLISHED]
+        wanted = [_format(peer, size), _format(local, size)]
         try:
             with Path("/proc/net", table).open() as rows:
                 for row in rows:
                     fields = row.split()
-                    if fields[1:4] == wanted and fields[9] != "0":
+                    if fields[1:3] == wanted and fields[9] != _CLOSED:
                         return int(fields[7])
         except OSError:
             continue  # IPv6 is disabled.

@@ -9,7 +9,14 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
 
 # What the agents of this release advertise in `AgentInfo.task_features`.
-TASK_FEATURES: Final = ("setup", "sidecars", "templates", "preemption_signal", "kill_mode")
+TASK_FEATURES: Final = (
+    "setup",
+    "sidecars",
+    "templates",
+    "preemption_signal",
+    "kill_mode",
+    "terminal",
+)
 
 
 def features_of(task: TaskInfo) -> list[str]:

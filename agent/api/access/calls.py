@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Sequence
 from typing import Final
 
 from agent.api.access.logins import ExecutorCaller, MasterCaller
 from agent.containers.nested.manager import NestedContainers
+from agent.core.state.agent_state import AgentState
+from agent.core.state.records import Executor
 from agent.core.tasks.nested import container_path, format_path
 from mesos_py.base.enums import name_of
 from mesos_py.errors import NotFound
@@ -105,3 +109,19 @@ def _authorize_container(caller: Caller, call: Call, name: str, nested: NestedCo
     if call.type not in _UNAUDITED:
         # Arguments are left out, because they may contain secrets.
         caller.record(name, container=format_path(names), user=user)
+
+
+def authorize_stream(
+    caller: Caller, state: AgentState, container_id: str, needed: Sequence[Action]
+) -> Executor:
+    """Return the container to which the caller may open a stream. Raises NotFound or Forbidden."""
+    unknown = NotFound("container", container_id, "cannot be found")
+    if (executor := state.containers.get(container_id)) is None:
+        raise unknown
+    # The tasks of a group share one container, and may run as different users.
+    users = {executor.user, *(task.user for task in executor.tasks.values())}
+    with concealed(caller.may(Action.VIEW_CONTAINERS, executor.user), unknown):
+        for action, user in itertools.product(needed, sorted(users)):
+            caller.require(action, user)
+            caller.hold(action, user)
+    return executor

@@ -11,12 +11,12 @@ from typing import NoReturn
 
 from aiohttp import web
 
-from agent.api.access.socket_owners import peer_uid
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ExecutorKey
 from agent.core.state.records import Executor
 from agent.executor_key import ExecutorSigner
 from mesos_py.errors import Unauthenticated
+from mesos_py.host.socket_owners import peer_uid
 from mesos_py.security.caller import Caller, Login
 from mesos_py.security.guard import Guard
 from mesos_py.telemetry import logs

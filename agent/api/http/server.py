@@ -17,6 +17,7 @@ from agent.api.http.flags import HttpFlags
 from agent.api.http.operator import OperatorApi
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.v0_routes import V0Endpoints
+from agent.api.streams.routes import Streams
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.config import mesos_compat
 from mesos_py.errors import PortInUse
@@ -60,12 +61,14 @@ class AgentHttp:
         self.operator = OperatorApi(self._server, flags.http_heartbeat_interval_s)
         self.v0 = V0Endpoints(mesos_compat.as_texts(flags))
         self.files = FilesEndpoints()
+        self.streams = Streams()
         # These three also accept tokens that the guard does not know, so they check the login.
         routes.add(executor.PATH, self.executors.handle, access=access.PUBLIC)
         routes.add(operator.PATH, self._operator_call, access=access.PUBLIC)
         routes.add("/files", self._sandbox_file, access=access.PUBLIC)
         self.v0.add_to(routes)
         self.files.add_to(routes)
+        self.streams.add_to(routes)
         routes.add(log_toggle.PATH, LoggingToggle().answer, access=log_toggle.ACCESS)
         routes.add(help.PATH, Help(routes).answer, access=access.READ)
         routes.add(prometheus.PATH, self._metrics, exact=True, access=access.METRICS)

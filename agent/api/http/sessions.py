@@ -7,6 +7,7 @@ import contextlib
 import select
 from collections import deque
 from collections.abc import AsyncIterator, Mapping
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from aiohttp import web
@@ -137,6 +138,7 @@ class Sessions:
     ) -> web.StreamResponse:
         command = payload.command if payload.HasField("command") else None
         spec = parse_spec(command, payload.container, session=True)
+        spec = replace(spec, joins_task=payload.join_task)
         session = await self._nested.open_session(payload.container_id, spec)
         if session is None:
             return empty(202)

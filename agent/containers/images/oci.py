@@ -124,7 +124,8 @@ def exec_process(main: Json, command: NestedSpec, user: Identity | None, directo
     arguments = [command.executable, *command.argv[1:]]
     # Add the exit trap to shell commands, but not in a nested container, which has a `directory`. A
     # trap would keep the shell from exec'ing the program, so signals would not reach the program.
-    if arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
+    is_tidied = command.terminal is None and not directory and not command.joins_task
+    if arguments[:-1] == [SHELL, "-c"] and is_tidied:
         arguments[-1] = _EXIT_TRAP + arguments[-1]
     return {
         **main,

@@ -390,6 +390,9 @@ class NestedContainers:
     ) -> StartRequest:
         names, parent = container.names, container.parent
         user = await asyncio.to_thread(self._user, spec.user, parent.user)
+        # The task's owner wrote the entry script, so no other user may run it.
+        if effective_user(spec.user, parent.user) == executor.user:
+            spec = nested.through_entry_script(spec, executor)
         user = user.with_groups(groups_in(executor.device_env))
         pid = self._launcher.supervisors.program_pid(names[0]) or executor.pid or 0
         extra = await self._launcher.isolator_runner.join(names[0], pid)
@@ -422,6 +425,8 @@ class NestedContainers:
         if spec.terminal is not None:
             request["terminal"] = True
         if (images := self._launcher.images) is None or names[0] not in images:
+            # In an image, the container's init process adopts such programs instead.
+            request["keeps_orphans"] = spec.joins_task
             return request
         own_user = user if spec.user or effective_user(parent.user) != executor.user else None
         beneath = parts[len(executor.sandbox) :]

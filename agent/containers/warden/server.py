@@ -294,7 +294,9 @@ class Warden:
             self._processes.spare(message[1])
             self._reports_signals = len(message) > 3
             options = message[3] if self._reports_signals else ()
-            self._stops.begin(Target(message[1], *where), Order(number, *options))
+            leaders = frozenset(map(self._processes.pid_of, self._probes.all()))
+            order = Order(number, *options)._replace(leaders=leaders)
+            self._stops.begin(Target(message[1], *where), order)
         elif message[0] == "forget":
             self._results.pop(message[1], None)
         elif message[0] == "on_agent_loss":
@@ -364,6 +366,8 @@ class Warden:
         else:
             start = self._probes.start_nested
             self._start_auxiliary(nested_id, lambda: start(request, container_id, stdio))
+            if request.get("keeps_orphans"):
+                self._processes.pass_orphans(nested_id, container_id)
 
     def _start_auxiliary(self, probe_id: str, start: Callable[[], int]) -> None:
         try:

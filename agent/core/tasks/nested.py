@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from agent.core.state.agent_state import AgentState
@@ -15,6 +15,7 @@ from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
 from agent.core.tasks.launch import argv_of
 from agent.core.tasks.validation import ALWAYS_SHARED
 from mesos_py.errors import InvalidValue
+from mesos_py.model.entry_scripts import session_prefix
 from mesos_py.v1 import types_pb2 as pb
 
 # Maximum nesting depth, including the top-level container.
@@ -68,6 +69,8 @@ class NestedSpec:
     user: str
     # None if no terminal is requested.
     terminal: Size | None = None
+    # Whether the programs that a session leaves behind run until its task ends.
+    joins_task: bool = False
 
 
 def check_name(field: str, name: str) -> str:
@@ -204,6 +207,16 @@ def parent_context(s: AgentState, executor: Executor) -> ParentContext:
         environment=found | executor.rendered_env | executor.device_env,
         sandbox=executor.sandbox,
     )
+
+
+def through_entry_script(spec: NestedSpec, executor: Executor) -> NestedSpec:
+    """Return a session's spec, changed to start in the directory that its task has entered."""
+    task = next(iter(executor.tasks.values()), None)
+    if task is None or executor.custom or not spec.joins_task:
+        return spec
+    if not (prefix := session_prefix(task.info.command.arguments)):
+        return spec
+    return replace(spec, executable=prefix[0], argv=[*prefix, spec.executable, *spec.argv[1:]])
 
 
 def nested_environment(

@@ -61,6 +61,14 @@ def reached(task: Task) -> Limit | None:
     return Limit.STOP if Limit.STOP in passed else max(passed, default=None)
 
 
+def left_s(s: AgentState, task: Task, now: Now) -> float | None:
+    """Return the time until a task is asked to stop, or None if no time limit is counting down."""
+    at_s = s.timers.at_s(("completion", task.executor.container_id))
+    if at_s is None or task.executor.terminating or (limit_s := limit_of(task.info)) == math.inf:
+        return None
+    return max(0.0, at_s - now.monotonic_s + limit_s - task.next_limit_s)
+
+
 def max_grace_s(task: Task) -> float:
     """Return the longest grace period that fits between `stop.after` and `max_completion_time`."""
     if (kill_s := completion_deadline.limit_s(task.info)) is None:

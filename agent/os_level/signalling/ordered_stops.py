@@ -71,6 +71,8 @@ class Order(NamedTuple):
     number: int
     mode: str = "program"
     grace_s: float = math.inf
+    # See `processes_of`.
+    leaders: frozenset[int] | None = None
 
 
 class _OrderedStop:
@@ -78,6 +80,7 @@ class _OrderedStop:
 
     def __init__(self, target: Target, order: Order, now_s: float) -> None:
         self._target, self._number, self._mode = target, order.number, order.mode
+        self._leaders = order.leaders
         self._halfway_s = now_s + order.grace_s / 2
         # The names of the programs that were signalled, in order.
         self._names: dict[str, None] = {}
@@ -120,7 +123,7 @@ class _OrderedStop:
 
     def advance(self, table: ProcessTable, now_s: float) -> bool:
         """Send the signals that are now due. Return whether the task still has processes."""
-        found = processes_of(table, self._target, self._known)
+        found = processes_of(table, self._target, self._known, self._leaders)
         members, pipes = found.members, Pipes(found.members)
         if self._first is None:
             if found.main is None and table.get(self._target.pid, self._target.ticks):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from agent.os_level.signalling.process_facts import is_alive, is_init
@@ -43,8 +43,17 @@ class TaskProcesses(NamedTuple):
     relay: Process | None = None
 
 
-def processes_of(table: ProcessTable, target: Target, known: Mapping[int, int]) -> TaskProcesses:
-    """Find a task's processes. `known` maps previously found pids to their start times."""
+def processes_of(
+    table: ProcessTable,
+    target: Target,
+    known: Mapping[int, int],
+    leaders: Collection[int] | None = None,
+) -> TaskProcesses:
+    """Find a task's processes. `known` maps previously found pids to their start times.
+
+    `leaders` has the main pids of the running nested containers. If it is given, the programs that
+    have detached from any nested container count as the task's.
+    """
     first = table.get(target.pid, target.ticks)
     if target.has_init:
         chain = [] if first is None else [first, *table.descendants(first)]
@@ -55,7 +64,14 @@ def processes_of(table: ProcessTable, target: Target, known: Mapping[int, int]) 
         members = list(filter(is_alive, table.descendants(init)))
         return TaskProcesses(_oldest_child(table, init), members, init)
     seeds = {**known, **_group_members(table, target), target.pid: target.ticks}
-    found = table.generations(target.container_id, target.pid, target.ticks, seeds, nested=False)
+    found = table.generations(
+        target.container_id,
+        target.pid,
+        target.ticks,
+        seeds,
+        nested=leaders is not None,
+        excluded=leaders or (),
+    )
     members = [each for generation in found for each in generation if is_alive(each)]
     if first is not None and is_relay(first.pid):
         return TaskProcesses(_oldest_child(table, first), members, relay=first)

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from agent.api.access.executors import ExecutorAuth
-from agent.api.access.socket_owners import peer_uid
 from agent.core.resources.sandbox_paths import SecretFile
 from agent.executor_key import ExecutorSigner, load_key
 from agent.ids import RandomIds
 from agent.security import AgentSecurityFlags, identity_of, make_guard, warnings_of
 from agent.volumes.secrets import SecretStore
 from mesos_py.errors import InvalidValue, Unauthenticated
+from mesos_py.host.socket_owners import peer_uid
 from mesos_py.security.authenticator import basic_header
 from mesos_py.security.guard import Guard, Realm
 

@@ -1,0 +1,1 @@
+"""The WebSockets that connect clients to a task's terminal and ports."""
