@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 from pathlib import Path
 
@@ -60,6 +59,8 @@ class DirectoryLock:
 
         Raises Conflict if another process holds it, or InvalidValue if the directory is unusable.
         """
+        import fcntl  # Windows lacks it, but clients use the rest of this module.
+
         self.directory = directory
         try:
             directory.mkdir(parents=True, exist_ok=True)
@@ -85,6 +86,8 @@ class DirectoryLock:
     @classmethod
     def is_held(cls, directory: Path) -> bool:
         """Return whether a process has locked the directory. Raises OSError."""
+        import fcntl
+
         with (directory / cls.NAME).open("rb") as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

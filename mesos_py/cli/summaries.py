@@ -15,7 +15,13 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "kill": "Kill a task.",
         "teardown": "Remove a framework and kill all its tasks.",
     },
+    "Interactive work": {
+        "shell": "Start a shell that outlives your terminal, or return to one.",
+        "ssh": "Let ssh, rsync and editors reach running work by name.",
+        "forward": "Make the ports of a task local.",
+    },
     "Inspection": {
+        "console": "Open the web console, already logged in.",
         "queue": "List running and waiting work, and what is free.",
         "tasks": "List active tasks, or all tasks with --all.",
         "top": "Show the CPU, memory, disk and network usage of containers.",

@@ -79,8 +79,31 @@ _OPTION_OF_FIELD: Final = {
 def submit(master: str | None, options: dict[str, Any]) -> None:
     """Submit the options of `run` as a new job and print its name. Raises MesosPyError."""
     _refuse_unmapped(click.get_current_context())
+    name, change, notes = queue(master, options, {}, PROGRAM)
+    click.echo(name)
+    for text in change["warnings"]:
+        _say(f"warning: {text}")
+    if stdio_options.has_data(0):
+        _say("warning: tasks do not get your stdin; use --upload, or </dev/null")
+    if options["quiet"]:
+        return
+    if "number" in change:
+        _say(f"submission {change['number']}")
+    for text in notes:
+        _say(text)
+    _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+
+
+def queue(
+    master: str | None, options: dict[str, Any], fields: Json, program: str
+) -> tuple[str, Json, list[str]]:
+    """Submit the options of `run`, with further job `fields`. Raises MesosPyError.
+
+    Returns the job's name, the master's reply, and notes for the user.
+    """
     spec = spec_of(options)
     request, files = _request_of(spec, options), local_files.files_of(options)
+    request["job"] |= fields
     job, quiet = request["job"], options["quiet"]
     name = job["name"]
     with connect(master, _TIMEOUT_S) as client:
@@ -95,7 +118,7 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
             files.exclude,
             master,
             user=job["user"],
-            program=PROGRAM,
+            program=program,
             quiet=quiet,
             durable=True,
         ) as uris:
@@ -104,22 +127,13 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
             try:
                 change = post(dry_run=False)
             except (Unavailable, KeyboardInterrupt):
-                _say(f"the job may have been stored; check with `mesos-py job status {name}`")
+                check = f"check with `mesos-py job status {name}`"
+                _say(f"the job may have been stored; {check}", program)
                 raise
-    click.echo(name)
-    for text in change["warnings"]:
-        _say(f"warning: {text}")
-    if stdio_options.has_data(0):
-        _say("warning: tasks do not get your stdin; use --upload, or </dev/null")
-    if quiet:
-        return
-    if "number" in change:
-        _say(f"submission {change['number']}")
-    if files.hint:
-        _say(f"note: {files.hint}")
+    notes = [f"note: {files.hint}"] if files.hint else []
     if plan["unplaced"] >= job["instances"] and controls.keys() <= {"front"}:
-        _say(_without_room(plan, options["time_limit_s"]))
-    _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+        notes.append(_without_room(plan, options["time_limit_s"]))
+    return name, change, notes
 
 
 def _post(client: JobClient, request: Json, name: str, controls: Json, *, dry_run: bool) -> Json:
@@ -136,7 +150,7 @@ def _post(client: JobClient, request: Json, name: str, controls: Json, *, dry_ru
             raise
         raise InvalidValue("--time-limit", error.value, error.reason) from None
     except TooLarge as error:
-        if controls:
+        if controls or "terminal" in job:
             raise
         warnings.append(f"this job has no submission number or records per index: {error.message}")
     change = dict(client.request("POST", "/jobs", body=body | {"if_version": 0}))
@@ -157,8 +171,8 @@ def _without_room(plan: Json, limit_s: float | None) -> str:
     return f"waiting: {reason}; --time-limit 10m may start it now, by borrowing CPUs"
 
 
-def _say(text: str) -> None:
-    click.echo(f"{PROGRAM}: {printable(text)}", err=True)
+def _say(text: str, program: str = PROGRAM) -> None:
+    click.echo(f"{program}: {printable(text)}", err=True)
 
 
 def _refuse_unmapped(ctx: click.Context) -> None:

@@ -23,11 +23,13 @@ from mesos_py.model.images import has_image
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
+from mesos_py.model.streams import ATTACHABLE
+from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import Image, Secret, TaskInfo, TaskProcess
+from mesos_py.v1.types_pb2 import ContainerInfo, Image, Secret, TaskInfo, TaskProcess
 
 
 def template_of(version: Version, job_name: str = "") -> TaskInfo:
@@ -78,6 +80,10 @@ def template_of(version: Version, job_name: str = "") -> TaskInfo:
     if task.command is None:
         info.command.ClearField("value")
         info.command.shell = False
+    if task.has_terminal:
+        info.container.type, window = ContainerInfo.MESOS, info.container.tty_info.window_size
+        window.rows, window.columns = 24, 80
+        info.labels.labels.add(key=STDIN_LABEL, value=ATTACHABLE)
     commands = [task.command, *(each.command for each in task.setup + task.sidecars)]
     if any(needs_pipes([each] if isinstance(each, str) else each) for each in commands if each):
         info.labels.labels.add(key=PIPED_LABEL)

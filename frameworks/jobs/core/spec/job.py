@@ -46,7 +46,7 @@ _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
-    *("rerun", "preemption_signal", "interactive"),
+    *("rerun", "preemption_signal", "interactive", "terminal"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -240,6 +240,8 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
             raise InvalidValue(
                 "schedule.overlap", "allow", "cannot be combined with wait_for_dependents"
             )
+    if spec.task.has_terminal:
+        fields.refuse(job, ("setup", "sidecars"), "cannot be combined with terminal")
     if spec.task.gang:
         fields.refuse(job, ("parallel", "max_failures"), "cannot be combined with gang")
         if spec.instances > MAX_MEMBERS:

@@ -31,7 +31,7 @@ _MAX_ENTRIES: Final = 100
 _URI_FLAGS: Final = ("extract", "executable", "cache")
 _RUNC_PARAMETERS: Final = ("workdir", "w", "entrypoint", "env", "e", "ulimit")
 # The fields that make an image run on runc, even on an agent that has Docker.
-_RUNC_FIELDS: Final = ("containerizer", "registry_config", "setup", "sidecars")
+_RUNC_FIELDS: Final = ("containerizer", "registry_config", "setup", "sidecars", "terminal")
 _OWN_VARIABLES: Final = ("MESOS_PY_JOB", "MESOS_PY_RUN", "MESOS_PY_SCHEDULED_TIME")
 
 
@@ -62,6 +62,7 @@ class TaskSpec:
     gang: Gang | None
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
+    has_terminal: bool
     # Excluded from equality, so that changing how tasks are stopped does not restart tasks.
     has_preemption_signal: bool = field(compare=False)
     has_kill_mode: bool = field(compare=False)
@@ -75,6 +76,7 @@ class TaskSpec:
             "templates": self.templates,
             "preemption_signal": self.has_preemption_signal,
             "kill_mode": self.has_kill_mode,
+            "terminal": self.has_terminal,
         }
         return tuple(name for name, value in used.items() if value)
 
@@ -150,6 +152,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         gang=parse_gang(job.get("gang", False), network),
         setup=setup,
         sidecars=sidecars,
+        has_terminal=fields.boolean("terminal", job.get("terminal", False)),
         has_preemption_signal="preemption_signal" in job,
         has_kill_mode="kill_mode" in job,
     )
@@ -264,7 +267,7 @@ def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:
 
 
 def _runc_selector(job: Mapping[str, Any]) -> str | None:
-    return next((key for key in _RUNC_FIELDS if job.get(key, []) != []), None)
+    return next((key for key in _RUNC_FIELDS if job.get(key, []) not in ([], False)), None)
 
 
 def _parameter(where: str, value: object) -> tuple[str, str]:

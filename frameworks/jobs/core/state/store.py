@@ -27,6 +27,7 @@ _JOB_FILE_FORMATS: Final = {
     **dict.fromkeys(("rerun", "preemption_signal"), 5),
     "kill_mode": 7,
     "interactive": 8,
+    "terminal": 9,
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"

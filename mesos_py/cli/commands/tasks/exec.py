@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from mesos_py.base.address import Address
     from mesos_py.cli.commands.tasks.exec_session import Asked, Input
     from mesos_py.operator import OperatorClient
-    from mesos_py.security.identity import Identity
     from mesos_py.v1.operator_pb2 import Response
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerID, Task, TTYInfo
 
@@ -102,7 +101,8 @@ def command(
     TASK may also be the name of a job, with --index if the job has several instances.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. Ctrl-C terminates the
-    command, except with -it, which forwards it like any other key.
+    command, except with -it, which forwards it like any other key. Programs that the command
+    leaves behind, such as tmux, run until the task ends.
     """
     from mesos_py.cli.instances import task_or_instance
 
@@ -127,6 +127,8 @@ def execute(
     from mesos_py.v1.types_pb2 import ContainerID
 
     words = words_of(command)
+    if (terminal or interactive) and os.name != "posix":
+        raise InvalidValue("-t" if terminal else "-i", True, "is not supported on this platform")
     if terminal and interactive and not os.isatty(_STDIN):
         raise InvalidValue("--tty", True, "cannot be used with -i: stdin is not a terminal")
     result = command_of(
@@ -139,13 +141,9 @@ def execute(
     found = find_task()
     container_id = ContainerID(value=str(uuid.uuid4()), parent=container_of(found))
     where = address_of(client.agents(agent_ids=[found.agent_id.value]), found)
-    # The session may be long and needs only the agent.
-    client.close()
-    asked = Asked(container_id, result, terminal_now() if terminal else None)
+    asked = Asked(container_id, result, terminal_now() if terminal else None, joins_task=True)
     with _raw_stdin(terminal and interactive):
-        status = asyncio.run(
-            _run(where, asked, _STDIN if interactive else None, client.timeout_s, client.identity)
-        )
+        status = asyncio.run(_run(client, found, where, asked, _STDIN if interactive else None))
     if status is None:
         text = f"the exit status of the command in task {found.task_id.value!r} is unknown"
         raise Unavailable(f"{text}: the task has probably terminated", task_id=found.task_id.value)
@@ -256,12 +254,14 @@ def _raw_stdin(wanted: bool) -> Iterator[None]:
 
 
 async def _run(
-    where: Address, asked: Asked, stdin: int | None, timeout_s: float, identity: Identity
+    client: OperatorClient, task: Task, where: Address, asked: Asked, stdin: int | None
 ) -> int | None:
     from mesos_py.cli.commands.tasks.exec_session import Input, talking
+    from mesos_py.streams.relay import Detour, Relay, request_for
 
+    detour = Detour(Relay(client), request_for(task))
     given = Input(stdin, terminal=asked.terminal is not None)
-    async with talking(where, timeout_s, identity) as agent:
+    async with talking(where, client.timeout_s, client.identity, detour) as agent:
         with _forward_resizes(given, asked.terminal is not None):
             return await agent.run(asked, given, _write)
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 import aiohttp
 
@@ -22,11 +21,12 @@ from mesos_py.errors import (
     Unavailable,
     shortened,
 )
-from mesos_py.http.connector import Connector
 from mesos_py.http.media import RECORDIO, Media
 from mesos_py.http.recordio import Reader, framed
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls import tls_errors
+from mesos_py.streams.relay import Detour
+from mesos_py.streams.routes import http_client
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO, Response
 
@@ -37,13 +37,6 @@ HEARTBEAT_S: Final = 30.0
 # Ctrl-D, which signals end of file on a terminal.
 _EOF_KEY: Final = b"\x04"
 _MEDIA_TYPE: Final = Media.PROTOBUF
-# Detects a dead agent host after 90 s.
-_KEEPALIVE: Final = {
-    # On macOS, TCP_KEEPIDLE is named TCP_KEEPALIVE.
-    getattr(socket, "TCP_KEEPIDLE", None) or vars(socket)["TCP_KEEPALIVE"]: 30,
-    socket.TCP_KEEPINTVL: 10,
-    socket.TCP_KEEPCNT: 6,
-}
 _REFUSALS: Final[dict[int, type[Refused]]] = {401: Unauthenticated, 403: Forbidden}
 # Output callback: (is_stderr, data).
 Write = Callable[[bool, bytes], None]
@@ -58,6 +51,8 @@ class Asked:
     command: pb.CommandInfo
     # Initial terminal size, or None to run without a terminal.
     terminal: pb.TTYInfo | None = None
+    # See `LaunchNestedContainerSession.join_task`.
+    joins_task: bool = False
 
 
 class Input:
@@ -118,8 +113,8 @@ class Input:
         if fd is not None:
             try:
                 loop.add_reader(fd, self._on_readable)
-            except PermissionError:
-                # epoll rejects regular files, which are always readable.
+            except OSError:
+                # epoll rejects regular files, and kqueue /dev/null. Both are always readable.
                 self._on_readable()
                 return True
         try:
@@ -143,15 +138,14 @@ def _stdin_message(data: bytes) -> ProcessIO:
 
 @contextlib.asynccontextmanager
 async def talking(
-    address: Address, timeout_s: float, identity: Identity | None = None
+    address: Address,
+    timeout_s: float,
+    identity: Identity | None = None,
+    detour: Detour | None = None,
 ) -> AsyncIterator[Agent]:
     """Open an HTTP client for an agent. `timeout_s` limits the wait for each response to start."""
     identity = identity or Identity()
-    connector = Connector(socket_factory=_keepalive_socket, ssl=identity.ssl_context() or True)
-    timeout = aiohttp.ClientTimeout(total=None, sock_connect=timeout_s)
-    async with aiohttp.ClientSession(
-        connector=connector, timeout=timeout, headers=identity.headers()
-    ) as http:
+    async with http_client(identity, timeout_s, detour, "agent") as http:
         yield Agent(http, address, timeout_s, identity.scheme)
 
 
@@ -176,6 +170,8 @@ class Agent:
         launch = call.launch_nested_container_session
         launch.container_id.CopyFrom(asked.container_id)
         launch.command.CopyFrom(asked.command)
+        if asked.joins_task:
+            launch.join_task = True
         if asked.terminal is not None:
             launch.container.type = pb.ContainerInfo.MESOS
             launch.container.tty_info.CopyFrom(asked.terminal)
@@ -275,12 +271,10 @@ class Agent:
             detail = f"did not respond within {self._timeout_s:g} s"
         elif (reason := tls_errors.explain(str(error))) is not None:
             detail = f"cannot be reached: {reason}"
-        elif isinstance(error, aiohttp.ClientConnectorError):
-            detail = f"cannot be reached: {error.os_error.strerror or error}"
         elif isinstance(error, aiohttp.ClientPayloadError):
             detail = (
-                "dropped the connection before the command exited; either the agent stopped, or "
-                "your credential or permission was revoked"
+                "dropped the connection before the command exited; either the agent or the relay "
+                "stopped, or your credential or permission was revoked"
             )
         else:
             detail = f"dropped the connection: {error}"
@@ -302,15 +296,6 @@ async def _records(container_id: pb.ContainerID, given: Input) -> AsyncGenerator
             call.attach_container_input.type = Call.AttachContainerInput.PROCESS_IO
             call.attach_container_input.process_io.CopyFrom(piece)
             yield framed(_MEDIA_TYPE.dumps(call))
-
-
-def _keepalive_socket(found: tuple[Any, ...]) -> socket.socket:
-    family, kind, protocol = found[:3]
-    result = socket.socket(family, kind, protocol)
-    result.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in _KEEPALIVE.items():
-        result.setsockopt(socket.IPPROTO_TCP, option, value)
-    return result
 
 
 __all__ = ["Agent", "Asked", "Input", "talking"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 import zlib
 from dataclasses import replace
@@ -26,6 +27,7 @@ from mesos_py.config import fields
 from mesos_py.config.types import duration_text
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
+from mesos_py.model.streams import TERMINAL_LIMIT_S
 from mesos_py.model.time_limits import decode_limits
 from mesos_py.security.caller import Caller
 
@@ -59,8 +61,8 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
         scheduler.default_user,
         definitions.MAX_SUBMISSION_BYTES,
     )
-    if spec.timeout_s is None and (limits := decode_limits(s.time_limits, version.role)):
-        timeout = duration_text(limits.default_with(spec.kill_grace_s))
+    if spec.timeout_s is None and (limit_s := _default_limit_s(s, version)) < math.inf:
+        timeout = duration_text(limit_s)
         version = replace(version, document=version.document | {"timeout": timeout})
     access.require_launch(s, caller, version)
     shared_files.mark(version)
@@ -80,6 +82,13 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     reply = {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
     about = {text: field for text in outcome.warnings if (field := field_of(text))}
     return reply | {"warning_fields": about} if about else reply
+
+
+def _default_limit_s(s: State, version: Version) -> float:
+    limits, spec = decode_limits(s.time_limits, version.role), version.spec
+    limit_s = limits.default_with(spec.kill_grace_s) if limits else math.inf
+    # A forgotten shell never ends by itself.
+    return min(limit_s, TERMINAL_LIMIT_S) if spec.task.has_terminal else limit_s
 
 
 def _checksum(body: Json) -> int:

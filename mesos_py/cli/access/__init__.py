@@ -1,0 +1,1 @@
+"""The client's side of shells, SSH, forwarded ports and the console."""

@@ -1,0 +1,18 @@
+# Add what a login would set, without replacing any variable of the task.
+for _file in /etc/environment /etc/default/locale /etc/locale.conf; do
+    [ -r "$_file" ] && while IFS= read -r _line; do
+        _name=${_line%%=*} _value=${_line#*=}
+        case $_name in '' | "$_line" | [0-9]* | *[!A-Za-z0-9_]*) continue ;; esac
+        _value=${_value#[\"\']}
+        eval "[ \"\${$_name+set}\" ]" || export "$_name=${_value%[\"\']}"
+    done <"$_file"
+done
+if [ -z "$(printenv SHELL)" ]; then
+    SHELL=$(getent passwd "$(id -u)" 2>/dev/null | cut -d: -f7)
+    # Service accounts and the accounts in images have no shell that a person would choose.
+    case $SHELL in */nologin | */false | /bin/sh) SHELL= ;; esac
+    [ -x "$SHELL" ] || SHELL=$(command -v bash || echo /bin/sh)
+fi
+export SHELL LANG="${LANG:-C.UTF-8}" PROMPT_DIRTRIM="${PROMPT_DIRTRIM:-2}"
+# A tmux server that started elsewhere on the host would run its windows with other GPUs.
+export TMUX_TMPDIR="${TMUX_TMPDIR:-${TMPDIR:-/tmp}}"

@@ -1,0 +1,34 @@
+"""Listen on loopback for the calling user only, because a login host has other users."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+from typing import Any, Final
+
+from mesos_py.errors import PortInUse
+from mesos_py.host.socket_owners import peer_uid
+
+LOOPBACK: Final = "127.0.0.1"
+
+
+def listen(port: int, *, or_any: bool = False) -> socket.socket:
+    """Listen on a port, or with `or_any` on a free one if that is taken. Raises PortInUse."""
+    try:
+        listening = socket.create_server((LOOPBACK, port))
+    except OSError as error:
+        if or_any:
+            return listen(0)
+        reason = os.strerror(error.errno or 0)
+        raise PortInUse(f"local port {port} cannot be bound: {reason}", port=port) from None
+    listening.setblocking(False)
+    return listening
+
+
+async def is_own(peer: Any, local: Any) -> bool:
+    """Return whether a connection comes from this user or root. Only Linux can tell."""
+    if sys.platform != "linux":
+        return True
+    return await asyncio.to_thread(peer_uid, peer, local) in (0, os.geteuid())

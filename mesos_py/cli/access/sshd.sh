@@ -1,0 +1,43 @@
+# Serve one SSH connection on stdin and stdout, as the task's user.
+# Arguments: the login name, the client's public key, and the text of login.sh.
+fail() {
+    echo "mesos-py ssh: $*" >&2
+    exit 1
+}
+sshd=$(PATH=/usr/sbin:/usr/local/sbin:$PATH command -v sshd) ||
+    fail "the task has no sshd; install openssh-server on its agent, or in its image"
+user=$(id -un) || exit
+[ "$1" = "$user" ] || fail "the task runs as $user, not as $1; put $user@ before the host name"
+case $(getent passwd "$user" 2>/dev/null) in
+*/nologin | */false) fail "the account $user has no login shell, which sshd needs" ;;
+esac
+[ "$(id -u)" != 0 ] || mkdir -p /run/sshd
+for sftp in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec/ssh "${sshd%/*/*}/libexec"; do
+    [ -x "$sftp/sftp-server" ] && break
+done
+
+# Keep the files open but unlinked, so that the task's secrets cannot outlast a killed session.
+directory=$(mktemp -d) || exit
+ssh-keygen -q -t ed25519 -N '' -f "$directory/host" </dev/null >&2
+exec 3<"$directory/host" 4>"$directory/keys" 5>"$directory/session"
+rm -r "$directory"
+files=/proc/$$/fd
+printf '%s\n' "$2" >&4
+
+# sshd starts each session with an empty environment, so a forced command restores the task's.
+export MESOS_PY_DIRECTORY="$PWD"
+{
+    (unset TERM PWD OLDPWD SSH_AUTH_SOCK SSH_CLIENT SSH_CONNECTION SSH_TTY SSH_ORIGINAL_COMMAND; export -p)
+    # bash reads .bashrc for a remote command only at the first shell level.
+    echo 'export SHLVL=0; cd 2>/dev/null'
+    echo '[ "$SSH_ORIGINAL_COMMAND" ] && exec "$SHELL" -c "$SSH_ORIGINAL_COMMAND"'
+    echo 'cd "$MESOS_PY_DIRECTORY" 2>/dev/null'
+    printf '%s\n' "$3"
+} >&5
+
+"$sshd" -i -e -f /dev/null -h "$files/3" -o "AuthorizedKeysFile $files/4" \
+    -o "ForceCommand exec /bin/sh $files/5" -o "Subsystem sftp $sftp/sftp-server" \
+    -o "AllowUsers $user" -o "AuthenticationMethods publickey" -o "StrictModes no" \
+    -o "PrintMotd no" -o "LogLevel FATAL" -o "AcceptEnv *" -o "MaxSessions 64"
+# This shell holds the files, so sshd must not replace it.
+exit

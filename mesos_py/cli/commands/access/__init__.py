@@ -1,0 +1,1 @@
+"""The commands that reach into running work: `shell`, `ssh`, `forward` and `console`."""

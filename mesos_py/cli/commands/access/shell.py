@@ -1,0 +1,134 @@
+"""The `mesos-py shell` command, which starts a persistent shell or returns to one."""
+
+from __future__ import annotations
+
+import copy
+import os
+from pathlib import Path
+from typing import Any, Final
+
+import click
+from click.core import ParameterSource
+
+from mesos_py.base import plugins
+from mesos_py.cli import completers
+from mesos_py.cli.access.scripts import script
+from mesos_py.cli.commands.tasks import run
+from mesos_py.cli.main import import_own_package
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.cli.workdir_option import as_path
+from mesos_py.config.help_sections import SectionedCommand
+from mesos_py.errors import InvalidValue, Refused
+from mesos_py.model import entry_scripts
+
+_SECTIONS: Final = {
+    "Shell": "--name --detach --time-limit --chdir --env --user --kill-grace",
+    "Resources": "--cpus --mem --disk --gpus --resource --rlimit",
+    "Scheduling": "--role --priority --host",
+    "Files and secrets": "--upload --upload-exclude --uri --secret-env --secret-file",
+    "Container and network": "--image --pull --registry-config --volume --network --own-network",
+}
+# How the options differ from those of `run`.
+_CHANGES: Final[dict[str, dict[str, str]]] = {
+    "name": {"default": "shell", "help": "Name by which to return.  [default: shell]"},
+    "detach": {"help": "Print the new shell's number instead of attaching to it."},
+    "time_limit_s": {
+        "help": "End the shell after this time.  [default: 8h, or the role's if less]"
+    },
+    "chdir": {"help": "Directory on the agent.  [default: the current one, or else your home]"},
+    "kill_grace_s": {"help": "Time that programs get to exit at the time limit.  [default: 10s]"},
+    "image": {"help": "OCI or Docker image to run the shell in, on runc."},
+    "registry_config": {
+        "help": "With --image: a Docker config.json with credentials for the pull."
+    },
+    "own_network": {"help": "Use a private network namespace, which hides ports from other users."},
+    # The 128 MB of `run` would not hold an editor's server or a notebook.
+    "mem": {"default": "1024"},
+}
+_ENTRY_POINTS: Final = {"shell": "frameworks.jobs.cli.submissions.shells:open_shell"}
+
+
+def _options_of_run() -> list[click.Parameter]:
+    wanted = {"--master", *" ".join(_SECTIONS.values()).split()}
+    options = [copy.copy(each) for each in run.command.params if wanted.intersection(each.opts)]
+    for each in options:
+        settings = vars(each)
+        settings["help"] = settings["help"].replace(" per instance", "")
+        settings.update(_CHANGES.get(each.name or "", {}))
+    return options
+
+
+@click.command(
+    cls=SectionedCommand,
+    sections=_SECTIONS,
+    params=_options_of_run(),
+    short_help=SUMMARIES["shell"],
+)
+@click.argument("work", metavar="[NAME]", required=False, shell_complete=completers.live_tasks)
+@click.pass_context
+def command(ctx: click.Context, /, master: str | None, work: str | None, **given: Any) -> int:
+    """Start a shell on the cluster, or return to the shell with this NAME or number.
+
+    \b
+    Examples:
+      mesos-py shell --name dev --gpus 1 --mem 32GB  # a new shell
+      mesos-py shell dev                             # return to it
+
+    The shell keeps running if you close the terminal, lose the network, or type Enter ~ and a
+    period. It ends, with everything in it, when you type `exit` or at its time limit.
+
+    Exits with the shell's exit code, with 0 if you leave it running, with 124 at the time limit,
+    and with 4 if the shell could not start or was lost.
+    """
+    for each in ctx.command.params if work is not None else ():
+        name = each.name or ""
+        if name in given and ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            hint = f"to start one with this name, write --name {work}"
+            raise click.UsageError(f"{each.opts[-1]} applies only to a new shell; {hint}")
+    if not given["detach"]:
+        if os.name != "posix":
+            raise Refused("attaching needs a Unix terminal; on Windows, use WSL")
+        if not os.isatty(0):
+            hint = "use --detach, and run commands with `mesos-py exec`"
+            raise InvalidValue("shell", "stdin", f"is not a terminal; {hint}")
+    # mesos_py must not import frameworks, so the function that submits is loaded by name.
+    import_own_package("frameworks")
+    open_shell = plugins.resolve("mesos_py.jobs", _ENTRY_POINTS, "shell")
+    return int(open_shell(master, work, as_run_options(given)))
+
+
+def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
+    """Return the options with which `run` would start the shell."""
+    options = run.command.make_context("run", ["unused"]).params | given
+    names = {each.partition("=")[0] for each in (*given["env"], *given["secret_env"])}
+    if "TERM" not in names:
+        options["env"] += (f"TERM={_terminal_type()}",)
+    if "PATH" in names:
+        options["env"] += ("MESOS_PY_KEEP_PATH=1",)
+    change, directory = 'cd -- "$1" 2>/dev/null', "."
+    if given["image"]:
+        options["containerizer"] = "runc"
+    elif given["chdir"] is not None:
+        change, directory = 'cd -- "$1"', as_path("--chdir", options.pop("chdir"))
+    if given["chdir"] is None and not (given["uploads"] or given["uris"]):
+        # An image's WORKDIR is a better default than the empty home directory in the image.
+        change += "" if given["image"] else " || cd 2>/dev/null"
+        directory = _current_directory()
+    entry = f'{change}; shift\n{script("environment.sh")}exec "$@"'
+    login = "/bin/sh", "-c", script("login.sh")
+    return options | {"command": ("/bin/sh", "-c", entry, entry_scripts.NAME, directory, *login)}
+
+
+def _terminal_type() -> str:
+    # A script may create the shell, for a person to attach to later.
+    own = os.environ.get("TERM", "")
+    return "xterm-256color" if own in ("", "dumb") else own
+
+
+def _current_directory() -> str:
+    """Return the current directory, or a path that is no directory if it cannot be sent."""
+    try:
+        directory = str(Path.cwd())
+    except OSError:
+        return "/dev/null"
+    return directory if directory.isprintable() else "/dev/null"
