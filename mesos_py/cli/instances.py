@@ -73,17 +73,13 @@ def _select(
     if found is None:
         if index is not None:
             raise NotFound("job", text)
-        if changes and not named and NUMBER.fullmatch(text):
-            raise NotFound("submission or task", text, "unknown; a number is not part of an ID")
         return _preferring_own(client, match, named)
     if index is None and found.match != "number" and not found.hides:
         # A name that matches just one task needs no index, even if the work has several indices.
         with contextlib.suppress(NotFound, Conflict):
             task = match()
-            is_meant = belongs(task, found.task_prefix)
-            if found.is_guess:
-                # An abbreviated ID goes first, but must not lead to killing that user's task.
-                is_meant = not (changes and is_meant)
+            # An abbreviated task ID goes before the name of another user's submission.
+            is_meant = found.is_guess or belongs(task, found.task_prefix)
             if is_meant and not (live and is_terminal(task.state)):
                 return task
     if changes:

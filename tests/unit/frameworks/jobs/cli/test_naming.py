@@ -135,13 +135,12 @@ def test_ended_task_is_found_after_its_job_is_deleted(lab, cli):
     assert (lab.names(), lab.read("1_1")) == ([], "sweep-1/1")
 
 
-def test_another_users_submission_is_changed_only_by_number(lab, cli):
+def test_job_commands_change_another_users_submission_only_by_number(lab, cli):
     lab.start(owner="bob")
     for command in ("cancel", "delete", "stop", "hold", "requeue"):
         assert "use its number, 1" in cli("job", command, "sweep").err
-    with pytest.raises(Conflict, match="use its number"):
-        lab.victim("sweep")
-    assert lab.read("sweep") == lab.victim("1") == "sweep-1/0"
+    # As in 0.4.0, `kill` accepts the start of a task's ID.
+    assert lab.read("sweep") == lab.victim("sweep") == lab.victim("1") == "sweep-1/0"
 
 
 def test_hidden_work_is_unknown_in_every_form(lab):
@@ -153,10 +152,9 @@ def test_hidden_work_is_unknown_in_every_form(lab):
 
 
 @pytest.mark.parametrize("task_id", ["train-1", "1f3a"])
-def test_number_never_kills_a_task_by_a_part_of_its_id(lab, task_id):
+def test_number_is_part_of_a_task_id_only_if_no_submission_has_it(lab, task_id):
     lab.attach(task_id)
-    with pytest.raises(NotFound):
-        lab.victim("1")
+    assert lab.victim("1") == task_id
     lab.start()
     assert lab.victim("1") == "sweep-1/0"
 
