@@ -15,7 +15,10 @@ TETHER = (sys.executable, "-I", "-S", __file__)
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 # Looked up now, because the dynamic loader is not safe to use after a fork.
-_prctl = ctypes.CDLL(None, use_errno=True).prctl
+_SIGKILL = 9
+# Clients on other systems import this module, but do not call it.
+if sys.platform == "linux":
+    _prctl = ctypes.CDLL(None, use_errno=True).prctl
 
 
 def become_subreaper() -> None:
@@ -23,7 +26,7 @@ def become_subreaper() -> None:
     _set("PR_SET_CHILD_SUBREAPER", _PR_SET_CHILD_SUBREAPER, 1)
 
 
-def set_parent_death_signal(number: int = signal.SIGKILL) -> None:
+def set_parent_death_signal(number: int = _SIGKILL) -> None:
     """Ask for a signal when the thread that started this process exits. Raises OSError."""
     _set("PR_SET_PDEATHSIG", _PR_SET_PDEATHSIG, number)
 

@@ -9,7 +9,6 @@ import itertools
 import json
 import math
 import secrets
-import signal
 import ssl
 import threading
 import time
@@ -41,7 +40,7 @@ from mesos_py.futures.settings import CallOptions, Settings
 from mesos_py.futures.wire import Frame, Kind
 from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
-from mesos_py.pools.exit_status import describe_exit, memory_hint
+from mesos_py.pools.exit_status import KILLED, describe_exit, memory_hint
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.pools.task_secrets import is_secure
@@ -419,7 +418,7 @@ class CallScheduler(PoolScheduler[CallPool]):
             return errors.TimeLimitExceeded(f"{subject} hit its time limit of {frame.seconds:g} s")
         code, report, worker.memory_report = int(frame.data), worker.memory_report, ""
         ended = f"{subject} {describe_exit(code)}"
-        if code != -signal.SIGKILL:
+        if code != KILLED:
             return errors.CallCrashed(ended)
         advice = f"raise mem, now {self._pool.shape.mem_mb} MB"
         if report:

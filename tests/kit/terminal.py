@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import select
 import signal
 import subprocess
 import termios
@@ -11,12 +12,14 @@ from tests.kit.waiting import until
 
 
 class Terminal:
-    def __init__(self, master, *args):
+    def __init__(self, master, *args, program=MESOS_PY, **options):
         self._controller, self.fd = os.openpty()
         os.set_blocking(self._controller, False)
-        self._initial, self._unread = termios.tcgetattr(self.fd), b""
+        self._initial, self._unread = termios.tcgetattr(self.fd), bytearray()
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), self.fd)
-        self.process = subprocess.Popen([*MESOS_PY, *args], env=environment(master), **streams)
+        self.process = subprocess.Popen(
+            [*program, *args], **{"env": environment(master)} | options | streams
+        )
 
     def __enter__(self):
         return self
@@ -37,11 +40,25 @@ class Terminal:
     def expect(self, text):
         def shown():
             with contextlib.suppress(BlockingIOError):
-                self._unread += os.read(self._controller, 65536)
+                while select.select([self._controller], [], [], 0.01)[0]:
+                    self._unread += os.read(self._controller, 65536)
             return text.encode() in self._unread
 
-        until(shown, LIMIT_S)
-        self._unread = self._unread.partition(text.encode())[2]
+        try:
+            until(shown, LIMIT_S)
+        except AssertionError as error:
+            error.add_note(f"expected {text!r} in {self._unread[-2000:]!r}")
+            raise
+        before, _, self._unread = self._unread.partition(text.encode())
+        return before.decode(errors="replace")
+
+    def value(self, expression):
+        """Return what the shell expands an expression to."""
+        # A replay may contain earlier answers, and the echo contains the question.
+        mark = os.urandom(4).hex()
+        self.type(f'echo "{mark}<""<{expression}>"">"\r')
+        self.expect(f"{mark}<<")
+        return self.expect(">>")
 
     def resize(self, rows, columns):
         termios.tcsetwinsize(self.fd, (rows, columns))

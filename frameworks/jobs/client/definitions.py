@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import os
-import pwd
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
@@ -78,6 +77,10 @@ class DefinitionCalls(Connection):
 
 def _user() -> str:
     try:
+        import pwd
+
         return pwd.getpwuid(os.geteuid()).pw_name
+    except ImportError:
+        return os.environ.get("USERNAME", "nobody")  # Windows
     except KeyError:
         return "nobody"

@@ -88,7 +88,7 @@ def command(
     task: str,
     **options: Any,
 ) -> int:
-    """Run COMMAND in the container of TASK (a name, id or id prefix).
+    """Run COMMAND in the container of TASK (a number, name or ID).
 
     \b
     Examples:
@@ -98,7 +98,7 @@ def command(
     The command inherits the task's environment, working directory and limits. A single argument
     runs in a shell; several are executed directly. Options must come before TASK.
 
-    TASK may also be the name of a job, with --index if the job has several instances.
+    If the work has several tasks, choose one with NUMBER_INDEX or --index.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. Ctrl-C terminates the
     command, except with -it, which forwards it like any other key. Programs that the command
@@ -147,8 +147,8 @@ def execute(
     if status is None:
         text = f"the exit status of the command in task {found.task_id.value!r} is unknown"
         raise Unavailable(f"{text}: the task has probably terminated", task_id=found.task_id.value)
-    code = os.waitstatus_to_exitcode(status)
-    return code if code >= 0 else of_signal(-code)
+    # Decode Linux's wait status by hand, because the client's system may have another format.
+    return of_signal(status & 0x7F) if status & 0x7F else status >> 8
 
 
 def words_of(command: Sequence[str]) -> list[str]:
