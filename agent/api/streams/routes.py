@@ -1,4 +1,4 @@
-"""Authorize and count the streams of each task.
+"""Authorize and count the streams to tasks.
 
 A request without the WebSocket upgrade only checks that the stream can be opened.
 """
@@ -12,7 +12,7 @@ from typing import Final
 
 from aiohttp import web
 
-from agent.api.access.calls import authorize_stream
+from agent.api.access.calls import PORT_ACTIONS, TERMINAL_ACTIONS, authorize_stream
 from agent.api.streams.ports import Ports
 from agent.api.streams.terminals import Terminals
 from agent.core.state.agent_state import AgentState
@@ -27,8 +27,8 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.streams import tunnel
 from mesos_py.streams.sockets import keep_alive
 
-# The most streams of each kind to one task.
-LIMITS: Final = {TERMINAL_PATH: 16, PORT_PATH: 512}
+# The most streams of each kind to the tasks of one Unix user.
+LIMITS: Final = {TERMINAL_PATH: 32, PORT_PATH: 512}
 # Pings free the place of a terminal's client that has vanished.
 _PING_S: Final = 60.0
 
@@ -53,8 +53,7 @@ class Streams:
 
     async def _terminal(self, request: web.Request) -> web.StreamResponse:
         """Attach to the terminal of a shell, with a WebSocket."""
-        actions = Action.ATTACH_CONTAINERS_INPUT, Action.ATTACH_CONTAINERS_OUTPUT
-        with self._stream(request, TERMINAL_PATH, *actions) as executor:
+        with self._stream(request, TERMINAL_PATH, *TERMINAL_ACTIONS) as executor:
             task = self._terminals.task_of(executor)
             offset = _number(request, "offset", 0, 2**62) if "offset" in request.query else None
             if "Upgrade" not in request.headers:
@@ -65,8 +64,7 @@ class Streams:
 
     async def _port(self, request: web.Request) -> web.StreamResponse:
         """Connect to a TCP port of a task, with a WebSocket."""
-        action = Action.LAUNCH_NESTED_CONTAINER_SESSIONS_UNDER_PARENT_WITH_USER
-        with self._stream(request, PORT_PATH, action) as executor:
+        with self._stream(request, PORT_PATH, *PORT_ACTIONS) as executor:
             if self._ports is None:
                 raise Refused("port forwarding is disabled on this agent (--nested-containers)")
             port = _number(request, "port", 1, 65535)
@@ -90,8 +88,8 @@ class Streams:
             raise caller.denied("a stream from a web page", None, "no browsers")
         executor = authorize_stream(caller, self._state, container_id, actions)
         caller.record("stream", path=path, container=container_id, user=executor.user)
-        if self._counts[key := (path, container_id)] >= LIMITS[path]:
-            raise Conflict(f"the task has reached the limit of {LIMITS[path]} clients of {path}")
+        if self._counts[key := (path, executor.user)] >= LIMITS[path]:
+            raise Conflict(f"{path}: a user may have at most {LIMITS[path]} streams on an agent")
         self._counts[key] += 1
         try:
             yield executor
@@ -108,7 +106,8 @@ def _number(request: web.Request, name: str, low: int, high: int) -> int:
 
 async def _upgrade(request: web.Request, ping_s: float | None) -> web.WebSocketResponse:
     link = web.WebSocketResponse(compress=False, max_msg_size=MAX_MESSAGE_BYTES, heartbeat=ping_s)
-    if connection := request.get_extra_info("socket"):
+    if request.transport is not None and (connection := request.get_extra_info("socket")):
         keep_alive(connection)
+        request.transport.set_write_buffer_limits(tunnel.READ_BYTES)
     await link.prepare(request)
     return link

@@ -33,6 +33,7 @@ from agent.os_level.signalling.recipients import (
     Recipients,
     Shell,
     is_busy_shell,
+    is_interactive_shell,
     recipients_of,
 )
 from agent.os_level.signalling.targets import Target, TaskProcesses, processes_of, send_quietly
@@ -233,7 +234,7 @@ class _OrderedStop:
             self._names[ascii(name)[2:-1]] = None
         is_suspended = is_stopped(process)
         if not has_it:
-            send_quietly(process, self._number)
+            _send_stop(process, self._number)
         if is_suspended or has_it:
             send_quietly(process, signal.SIGCONT)
 
@@ -271,7 +272,7 @@ class _OrderedStop:
                 continue
             # If the script has no trap, end it with SIGTERM. The shell could ignore a stop signal
             # such as SIGINT or SIGQUIT.
-            send_quietly(shell.process, self._number if shell.has_trap else signal.SIGTERM)
+            _send_stop(shell.process, self._number if shell.has_trap else signal.SIGTERM)
             send_quietly(shell.process, signal.SIGCONT)
 
     def _tend_launchers(self, now_s: float) -> None:
@@ -291,6 +292,12 @@ class _OrderedStop:
             is_involved = _key(process) in self._programs or _key(process) in self._passive
             if is_involved and process.pid not in skipped and is_stopped(process):
                 send_quietly(process, signal.SIGCONT)
+
+
+def _send_stop(process: Process, number: int) -> None:
+    # An interactive shell ignores SIGTERM. After SIGHUP, it saves its history and exits.
+    hangs_up = number == signal.SIGTERM and is_interactive_shell(process)
+    send_quietly(process, signal.SIGHUP if hangs_up else number)
 
 
 def _suspend(processes: list[Process]) -> None:

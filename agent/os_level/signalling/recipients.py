@@ -109,6 +109,12 @@ def is_busy_shell(process: Process) -> bool:
     return is_runnable(process) and program_name(process) in SHELLS
 
 
+def is_interactive_shell(process: Process) -> bool:
+    """Return whether a process is a shell that controls the jobs of a terminal."""
+    is_on_terminal = descriptor(process, 0).startswith("/dev/pts/")
+    return is_on_terminal and program_name(process) in SHELLS and ignores(process, signal.SIGTSTP)
+
+
 def recipients_of(table: ProcessTable, root: Process, number: int, pipes: Pipes) -> Recipients:
     """Find the programs to signal, descending from `root` through shells and wrappers."""
     found, pending = Recipients([], [], []), [root]
