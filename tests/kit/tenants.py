@@ -10,6 +10,7 @@ import json
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 
+from agent.api.access.calls import PORT_ACTIONS, TERMINAL_ACTIONS, authorize_stream
 from agent.api.access.visibility import Visibility as AgentVisibility
 from agent.core import operator_views
 from agent.core.state.effects import LaunchContainer, SendExecutor, SendMaster, StartProbe
@@ -18,7 +19,8 @@ from agent.core.tasks import check_schedule, nested
 from agent.default_executor import description
 from master.api.operator.visibility import Visibility
 from master.core import security_policy
-from mesos_py.errors import InvalidValue
+from master.relay import access as relay_access
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound, Unavailable
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, Login
@@ -29,6 +31,7 @@ from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.transfer_pb2 import RelayRequest
 from tests.kit.agent.core import AgentWorld
 from tests.kit.master.core import World
 from tests.kit.master.secured import OPTIONS
@@ -263,6 +266,10 @@ class Node(AgentWorld):
                 user = self.core.user_of(id)
                 if user and caller.may(Action.ACCESS_SANDBOXES, user):
                     require_own(tenant, name, "the sandbox of")
+                for needed in (PORT_ACTIONS, TERMINAL_ACTIONS):
+                    with contextlib.suppress(Forbidden, NotFound):
+                        authorize_stream(caller, s, id, needed)
+                        require_own(tenant, name, "a stream to")
 
 
 @dataclass
@@ -388,6 +395,8 @@ class TenantCluster:
             for task in framework.tasks.values():
                 user = self.oracle.launches[task.name].seen.get("task")
                 assert user in (None, framework.user_of(task)), f"the master misjudges {task.name}"
+                for tenant in TENANTS:
+                    self._check_relay(tenant, task, user)
             for tenant in TENANTS:
                 view = Visibility(self.caller(tenant))
                 # The administrator may run frameworks as any user, but the tests do not.
@@ -397,3 +406,16 @@ class TenantCluster:
                     require_own(tenant, task.name, "the task")
         for node in self.nodes:
             node.check()
+
+    def _check_relay(self, tenant, task, user):
+        """Check that the relay connects a tenant to its own tasks, and hides all others."""
+        request = RelayRequest(framework_id=task.framework_id, task_id=task.task_id)
+        try:
+            # These errors come after the authorization.
+            with contextlib.suppress(Conflict, Unavailable):
+                relay_access.authorize(self.world.cluster, request, self.caller(tenant))
+        except NotFound:
+            assert user not in self.oracle.users[tenant], f"no relay for {tenant} to {task.name}"
+        else:
+            require_own(tenant, task.name, "through the relay")
+            assert user in (None, *self.oracle.users[tenant]), f"a relay to the withdrawn {user}"

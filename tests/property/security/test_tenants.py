@@ -16,8 +16,10 @@ from agent.core.state.agent_state import AgentState
 from master.core import security_policy
 from master.core.agents import ownership
 from master.core.state import owners
+from master.relay import access as relay_access
 from mesos_py.errors import Conflict, Forbidden, NotFound
 from mesos_py.resources import Resources
+from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.tenant_jobs import SECRET, JobCluster
@@ -332,11 +334,17 @@ def let_a_reused_id_inherit_containers(monkeypatch):
     monkeypatch.setattr(ownership, "remove_foreign", lambda *_: None)
 
 
+def let_the_relay_skip_its_check(monkeypatch):
+    authorize = relay_access.authorize
+    monkeypatch.setattr(relay_access, "authorize", lambda c, r, _: authorize(c, r, UNRESTRICTED))
+
+
 @pytest.mark.parametrize(
     ("revert", "expected"),
     [
         (let_subscriptions_replace_the_user, r"(a health check|an exec) of \S+ runs as root, not"),
         (let_a_reused_id_inherit_containers, r"reaches (through its framework|an update of)"),
+        (let_the_relay_skip_its_check, "reaches through the relay"),
     ],
 )
 def test_tenant_isolation_checks_detect_a_reverted_security_fix(revert, expected, monkeypatch):
