@@ -25,12 +25,12 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
-    docker-registry gcc postgresql python3-dev skopeo sudo tini umoci zstd
+    docker-registry gcc openssh-server postgresql python3-dev rsync skopeo sudo tini tmux umoci zstd
 )
 # What `make test-slurm` also needs, for Slurm's accounting.
 SLURM_PACKAGES=(mariadb-server slurmdbd)
 # Debian enables and starts these, but the tests start their own.
-SERVICES=(docker-registry mariadb-server postgresql prometheus slurmdbd)
+SERVICES=(docker-registry mariadb-server openssh-server postgresql prometheus slurmdbd)
 # What `make test-current` and `make test-vm` need to build and run their image.
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86 qemu-utils)
 
@@ -41,6 +41,7 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 # Debian lacks Traefik, and version 3 has no Marathon provider.
 readonly TRAEFIK_VERSION=2.11
+readonly JUPYTER=.cache/jupyter JUPYTER_VERSION=4.7.0
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 die() { say "$@"; exit 1; }
@@ -77,10 +78,11 @@ missing_packages() {
 }
 
 stop_service() {
-    local sudo
+    local sudo name=${1%-server}
+    name=${name/openssh/ssh}
     sudo=$(root_prefix) && [ -z "$(missing_packages "$1")" ] || return 0
-    { $sudo update-rc.d "$1" disable && $sudo invoke-rc.d "$1" stop; } >/dev/null 2>&1 ||
-        say "could not turn off the $1 service; please run: systemctl disable --now $1"
+    { $sudo update-rc.d "$name" disable && $sudo invoke-rc.d "$name" stop; } >/dev/null 2>&1 ||
+        say "could not turn off the $name service; please run: systemctl disable --now $name"
 }
 
 install_test_packages() {
@@ -93,7 +95,7 @@ install_test_packages() {
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
     # A service that was installed before is not ours to stop.
     for service in "${SERVICES[@]}"; do
-        [[ " ${missing[*]} " != *" $service "* ]] || stop_service "${service%-server}"
+        [[ " ${missing[*]} " != *" $service "* ]] || stop_service "$service"
     done
 }
 
@@ -117,6 +119,17 @@ install_pymesos() {
         rm -rf "$PYMESOS"
         [ "${CI:-}" != true ] || die "pymesos, which tests need, cannot be installed"
     fi
+}
+
+# JupyterLab runs in tasks, so it stays out of .venv.
+install_jupyter() {
+    [ ! -d "$JUPYTER" ] || return 0
+    say "installing JupyterLab into $JUPYTER"
+    "$DEBIAN_PYTHON" -m venv --without-pip "$JUPYTER" &&
+        "$VENV/bin/python" -m pip --disable-pip-version-check --python "$JUPYTER/bin/python" \
+            install -qq "jupyterlab==$JUPYTER_VERSION" && return 0
+    rm -rf "$JUPYTER"
+    [ "${CI:-}" != true ] || die "JupyterLab, which tests need, cannot be installed"
 }
 
 # Install the program $1 from conda-forge into .cache/$1. $2 is the version, as in "=2.11".
@@ -272,6 +285,7 @@ main() {
         install_from_conda_forge traefik "=$TRAEFIK_VERSION"
         install_from_conda_forge conda
         install_from_conda_forge uv
+        install_jupyter
     fi
     wait
 }

@@ -58,9 +58,6 @@ class RelayService:
         self._connecting: set[asyncio.Task[None]] = set()
         self._child: Child | None = None
 
-    def __len__(self) -> int:
-        return len(self._streams)
-
     def issue(self, c: Cluster, request: RelayRequest, caller: Caller) -> RelayTicket:
         """Authorize a connection and return its single-use ticket. Raises MesosPyError."""
         stream = _Stream(access.authorize(c, request, caller))

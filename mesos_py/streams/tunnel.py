@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 WebSocket: TypeAlias = "web.WebSocketResponse | aiohttp.ClientWebSocketResponse"
 
-READ_BYTES: Final = 256 * 1024
+READ_BYTES: Final = 120 * 1024
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 

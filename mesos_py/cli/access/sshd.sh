@@ -35,9 +35,11 @@ export MESOS_PY_DIRECTORY="$PWD"
     printf '%s\n' "$3"
 } >&5
 
+# Without root, sshd cannot give a terminal to the group tty, so the kernel must do that.
+advice="mesos-py ssh: a terminal needs the agent's /dev/pts mounted with gid=5,mode=620"
+exec 6>&1
 "$sshd" -i -e -f /dev/null -h "$files/3" -o "AuthorizedKeysFile $files/4" \
     -o "ForceCommand exec /bin/sh $files/5" -o "Subsystem sftp $sftp/sftp-server" \
     -o "AllowUsers $user" -o "AuthenticationMethods publickey" -o "StrictModes no" \
-    -o "PrintMotd no" -o "LogLevel FATAL" -o "AcceptEnv *" -o "MaxSessions 64"
-# This shell holds the files, so sshd must not replace it.
-exit
+    -o "PrintMotd no" -o "LogLevel FATAL" -o "AcceptEnv *" -o "MaxSessions 64" 2>&1 >&6 |
+    sed "s|^chown(/dev/pts/.*|$advice|" >&2

@@ -10,11 +10,14 @@ import json
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import Mock
 
 from agent.api.http.flags import HttpFlags
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
 from agent.api.operator import AgentOperator
+from agent.api.streams.ports import Ports
+from agent.api.streams.terminals import Terminals
 from agent.api.v0.pages import Pages, ProcessInfo
 from agent.api.virtual_files import VirtualFiles
 from agent.sandboxes.logfile import RotationState
@@ -67,6 +70,7 @@ class ServedAgent:
         self.http.operator.open(self.operator)
         self.http.v0.open(pages, _numbers)
         self.http.files.open(self.files, state)
+        self.http.streams.open(state, Terminals(state, Mock(), Mock()), Ports())
 
     async def ask(
         self,

@@ -60,7 +60,7 @@ def _create(master: str | None, client: JobClient, options: dict[str, Any]) -> i
 
 
 def _return_to(master: str | None, client: JobClient, work: str) -> int:
-    found, index = targets.find(client, work, "NAME")
+    found, index = targets.find(client, work, "NAME", live=True, changes=True)
     if index is None and found.count > 1:
         raise Conflict(f"{work!r} has {found.count} indices; choose one, as in {found.number}_0")
     record = _wait_for_start(client, found.number, index or 0)

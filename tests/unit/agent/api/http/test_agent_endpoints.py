@@ -135,6 +135,8 @@ def endpoints(rng: random.Random) -> dict[str, Endpoint]:
         "/metrics/snapshot": read,
         "/monitor/statistics": read,
         "/state": read,
+        "/streams/port": read,
+        "/streams/terminal": read,
         "/system/stats.json": read,
         "/version": read,
     }

@@ -198,3 +198,13 @@ def test_queued_submission_above_a_new_maximum_waits_until_the_maximum_is_remove
 
     set_limits(world)
     assert world.finish(number) == "succeeded"
+
+
+@pytest.mark.parametrize(
+    ("limits", "expected_s"),
+    [({}, 8 * 3600), ({"max_time_limit": 7 * 86400}, 8 * 3600), ({"max_time_limit": 600}, 600)],
+)
+def test_shell_gets_eight_hours_unless_its_role_allows_less(world, limits, expected_s):
+    set_limits(world, "lab", **limits)
+    number = world.submit("run_s=99999", role="lab", terminal=True)
+    assert world.get(number)["timeout"] == expected_s
