@@ -52,6 +52,8 @@ nav:
   - User guides:
       - guides/index.md
       - Commands and jobs:
+          - guides/choosing.md
+          - guides/interactive.md
           - guides/run.md
           - guides/batch.md
           - guides/many-jobs.md
@@ -143,6 +145,7 @@ nav:
           - reference/tasks/health-checks.md
           - reference/tasks/task-groups.md
           - reference/tasks/nested-containers.md
+          - reference/tasks/shells.md
       - Scheduling:
           - reference/scheduling-rules.md
           - reference/scheduling/allocation.md
@@ -165,6 +168,7 @@ nav:
           - reference/cluster/isolation.md
           - reference/cluster/limits.md
           - reference/cluster/networks.md
+          - reference/cluster/relay.md
           - reference/cluster/image-store.md
           - reference/cluster/docker.md
       - Operation:
