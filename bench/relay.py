@@ -130,10 +130,9 @@ class Lab:
             yield process
 
     @contextlib.contextmanager
-    def program(self, *argv: str, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+    def program(self, *argv: str, **options: Any) -> Iterator[subprocess.Popen[Any]]:
         options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL} | options
-        process: subprocess.Popen[bytes] = subprocess.Popen([*self._pin, *argv], **options)
-        with process:
+        with subprocess.Popen([*self._pin, *argv], **options) as process:
             try:
                 yield process
             finally:

@@ -226,7 +226,7 @@ def _path(found: Sequence[Standing], role: str) -> list[Standing]:
 def usage_findings(c: Cluster, framework: Framework) -> list[str]:
     """State the dominant share of the framework's user, as the queue does."""
     user = c.user_of(framework)
-    # Whoever may view this framework may view the others that have the same Unix user.
+    # A caller who may view this framework may view the others with the same Unix user.
     visible = (each for each in c.frameworks.values() if each.info.user == framework.info.user)
     share = dominant_share(c, (each for each in visible if c.user_of(each) == user))
     return [f"user {user!r} holds {share:.1%} of the cluster"]

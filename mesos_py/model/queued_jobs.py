@@ -14,7 +14,7 @@ class QueuedJob(NamedTuple):
         waiting: The number of waiting tasks.
         size: The scalars of one task, in thousandths.
         cause: Why the tasks wait, as in the submissions API.
-        reason: The same in words, which may quote the job's definition or a task's error.
+        reason: A readable form, which may quote the job's definition or a task's error.
         start_s: The Unix time before which the job must not start.
     """
 

@@ -44,7 +44,7 @@ class Work(NamedTuple):
 
     @property
     def is_guess(self) -> bool:
-        """Whether the text only matches the name of somebody else's submission."""
+        """Whether the text only matches the name of another user's submission."""
         return self.match == "name" and not self.is_own
 
     def selection(self, option: int | None) -> int | None:

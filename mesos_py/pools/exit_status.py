@@ -28,6 +28,9 @@ def memory_hint(code: int) -> str:
 
 
 def _signal(number: int) -> str:
-    name = _NAMES.get(number, f"signal {number}")
-    text = signal.strsignal(getattr(signal, name)) if hasattr(signal, name) else ""
+    name = _NAMES.get(number, "")
+    if hasattr(signal, name):
+        text = signal.strsignal(getattr(signal, name))
+    else:
+        name, text = f"signal {number}", name.replace("SIGRTMIN+", "real-time signal ")
     return f"{name} ({text.lower()})" if text else name

@@ -19,6 +19,7 @@ from frameworks.webfarm.options import FarmFlags
 from master.flags import MasterFlags
 from mesos_py import InvalidValue, Resources
 from mesos_py.builders.containers import parse_rlimit
+from mesos_py.cli.commands.access.shell import as_run_options
 from mesos_py.cli.commands.tasks.run import spec_of
 from mesos_py.cli.main import group
 from mesos_py.cli.options import KindType
@@ -95,6 +96,8 @@ def read_mb(name: str, text: str) -> float:
         if path.startswith("rdd"):
             properties = rdd_cli._option_properties(context.params)
             return MEBIBYTES.parse(properties["spark.executor.memory"]) / MB
+        if path == "shell":
+            return spec_of(as_run_options(context.params)).each.scalar(flag_name)
         assert path in ("run", "flow run"), f"add a reader for {name}"
         options = {"scheduling": None, "gang": False, "precedence": None} | context.params
         return spec_of(options).each.scalar(flag_name)

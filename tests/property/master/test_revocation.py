@@ -138,7 +138,7 @@ class Campaign:
         # The reported share is exact only while all work could run on every agent.
         if self.confines or self.is_for_guarantee(revocation):
             return
-        # Preemptible tasks yield to whoever holds less, even within their share.
+        # Preemptible tasks yield to any user who holds less, even within their share.
         own = (
             t for t in h.cluster.tenants(revocation.agent_id) if t.task_id in revocation.task_ids
         )

@@ -50,7 +50,7 @@ def find(
     """Look up the submission that a command-line argument names.
 
     With `live`, a name prefers a submission that has not ended. With `changes`, a name must not
-    select somebody else's submission.
+    select another user's submission.
     """
     if match := NUMBER.fullmatch(text):
         # Only a submission will do, so ignore a job whose name is this number.

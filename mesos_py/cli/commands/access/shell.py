@@ -126,7 +126,7 @@ def _terminal_type() -> str:
 
 
 def _current_directory() -> str:
-    """Return the current directory, or a path that is no directory if it cannot be sent."""
+    """Return the current directory, or /dev/null if the directory has no usable name."""
     try:
         directory = str(Path.cwd())
     except OSError:
