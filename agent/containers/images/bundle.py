@@ -110,10 +110,13 @@ class Bundle:
             *self.run_command(),
         ]
 
-    def exec_command(self, process_id: str, process: Json) -> list[str]:
+    def exec_command(
+        self, process_id: str, process: Json, *, pass_output: bool = False
+    ) -> list[str]:
         """Return the `runc exec` command that runs another process in the container.
 
-        The process's settings are passed in a file, so that `ps` does not show its secrets.
+        The process's settings are passed in a file, so that `ps` does not show its secrets. With
+        `pass_output`, the process also gets runc's own stdout and stderr, as descriptors 3 and 4.
         """
         for old in self.path.glob("exec-*"):
             with contextlib.suppress(FileNotFoundError):
@@ -121,7 +124,10 @@ class Bundle:
                     old.unlink()
         file = self.path / f"exec-{hashlib.sha256(process_id.encode()).hexdigest()}"
         file.write_text(json.dumps(process))
-        return [*self._runc, "exec", "--process", str(file), self._name]
+        command = [*self._runc, "exec", "--process", str(file)]
+        if pass_output:
+            command = ["/bin/sh", "-c", 'exec "$@" 3>&1 4>&2', "sh", *command, "--preserve-fds=2"]
+        return [*command, self._name]
 
     def has_started(self) -> bool:
         """Return whether runc has started the container's first process."""

@@ -29,6 +29,8 @@ _MIN_SHM_MB: Final = 64
 # A shell prefix that kills background processes on exit. Otherwise, `runc exec` would wait for them
 # to close their output.
 _EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
+# A shell prefix that switches to the session's own output, which arrives as descriptors 3 and 4.
+_BYPASS: Final = "exec >&3 2>&4 3>&- 4>&-; "
 # Docker's default capabilities, except CAP_MKNOD, so that a container cannot create device nodes.
 CAPABILITIES: Final = [
     f"CAP_{name}"
@@ -114,6 +116,14 @@ def _arguments(
     return found
 
 
+def bypasses_pipes(command: NestedSpec) -> bool:
+    """Return whether a command avoids runc's pipes, on which runc would wait for its leftovers."""
+    match [command.executable.rpartition("/")[2], *command.argv[1:]]:
+        case ["sh" | "bash", "-c", script, *_] if not script.startswith("-"):
+            return command.joins_task and command.terminal is None
+    return False
+
+
 def exec_process(main: Json, command: NestedSpec, user: Identity | None, directory: str) -> Json:
     """Build the OCI process spec for `runc exec`, with defaults from the `main` process."""
     inherited = dict(each.split("=", 1) for each in main["env"])
@@ -122,10 +132,11 @@ def exec_process(main: Json, command: NestedSpec, user: Identity | None, directo
         inherited.pop("HOME", None)
         inherited |= {"USER": user.name, "LOGNAME": user.name}
     arguments = [command.executable, *command.argv[1:]]
+    if bypasses_pipes(command):
+        arguments[2] = _BYPASS + arguments[2]
     # Add the exit trap to shell commands, but not in a nested container, which has a `directory`. A
     # trap would keep the shell from exec'ing the program, so signals would not reach the program.
-    is_tidied = command.terminal is None and not directory and not command.joins_task
-    if arguments[:-1] == [SHELL, "-c"] and is_tidied:
+    elif arguments[:-1] == [SHELL, "-c"] and command.terminal is None and not directory:
         arguments[-1] = _EXIT_TRAP + arguments[-1]
     return {
         **main,

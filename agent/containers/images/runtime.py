@@ -251,7 +251,8 @@ class ImageRuntime:
                 sandbox.closing(sandbox.create(root, request["sandbox"], *request["owner"])) as fd,
             ):
                 open_to_group(fd)
-        return self._runc_request(request, bundle.exec_command(request["id"], process))
+        argv = bundle.exec_command(request["id"], process, pass_output=oci.bypasses_pipes(command))
+        return self._runc_request(request, argv)
 
     def _runc_request(self, given: StartRequest, argv: list[str]) -> StartRequest:
         request = given.copy()

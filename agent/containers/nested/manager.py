@@ -11,9 +11,11 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, Protocol
 
 from agent.containers.images.runtime import ImageRuntime
+from agent.containers.nested.leftovers import discard_output
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
 from agent.containers.supervisor.client import Supervisors
@@ -424,6 +426,9 @@ class NestedContainers:
         )
         if spec.terminal is not None:
             request["terminal"] = True
+        if container.session is not None and spec.joins_task:
+            warden = self._launcher.nested_processes, self._launcher.flush
+            container.session.hand_over = partial(discard_output, *warden, names[0], request)
         if (images := self._launcher.images) is None or names[0] not in images:
             # In an image, the container's init process adopts such programs instead.
             request["keeps_orphans"] = spec.joins_task

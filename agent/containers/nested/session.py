@@ -11,9 +11,10 @@ import enum
 import errno
 import fcntl
 import os
+import select
 import struct
 import termios
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from typing import Final, Protocol
 
 from agent.containers.nested.nested_processes import Stdio
@@ -51,6 +52,8 @@ class Session:
         """Open pipes, or a terminal of the given size with all output on STDOUT. Raises OSError."""
         self.terminal = terminal is not None
         self._listeners: list[Listener] = []
+        # Takes over, and must close, each output pipe that still has a writer at the end.
+        self.hand_over: Callable[[int], None] = os.close
         # Resolved by `close`.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         # The process's ends of the pipes or terminal.
@@ -113,6 +116,9 @@ class Session:
         if self.terminal:
             name = os.ttyname(self._child_fds[0])
             return name, name, name
+        # An image's user may differ. Only a process that holds a pipe can reopen it.
+        for fd in self._child_fds[1:]:
+            os.fchmod(fd, 0o622)
         reading, out, err = (f"/proc/{os.getpid()}/fd/{fd}" for fd in self._child_fds)
         return reading, out, err
 
@@ -154,8 +160,9 @@ class Session:
             self._listeners.pop().ended()
         self._close_input()
         self._release_terminal()
-        for kind in list(self._outputs):
-            os.close(self._outputs.pop(kind))
+        for fd in map(self._outputs.pop, list(self._outputs)):
+            is_in_use = not (self.terminal or self._child_fds) and _has_writer(fd)
+            (self.hand_over if is_in_use else os.close)(fd)
 
     def _release_terminal(self) -> None:
         if self._terminal_fd >= 0:
@@ -270,6 +277,12 @@ class Session:
             await self._writable.wait()
         finally:
             loop.remove_writer(fd)
+
+
+def _has_writer(fd: int) -> bool:
+    hangup = select.poll()
+    hangup.register(fd, select.POLLHUP)
+    return not hangup.poll(0)
 
 
 def _read(fd: int, limit: int) -> bytes | None:
