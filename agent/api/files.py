@@ -36,6 +36,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.model import sandbox_archive
 from mesos_py.model.history_records import NAMES_SANDBOX
+from mesos_py.model.streams import REPLAY_BYTES
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs
@@ -237,7 +238,7 @@ class FileService(AgentFilesServicer):
     async def tail(
         self, key: TaskKey, offset: int, max_lag: int
     ) -> AsyncGenerator[agent_pb2.LogChunk]:
-        """Follow a task's stdout, skipping what is more than `max_lag` bytes before its end."""
+        """Follow a task's stdout, and skip to its recent part if more than `max_lag` bytes wait."""
         request = agent_pb2.ReadLogRequest(offset=offset)
         with self._following(key) as changed:
             chunks = self._follow(key, ["stdout"], request, changed, None, max_lag)
@@ -300,7 +301,9 @@ class FileService(AgentFilesServicer):
                     _, cut, end = await asyncio.to_thread(file.bounds)
                     if end < at:
                         at = cut  # the file was truncated
-                    async for chunk in _read_chunks(file, max(at, end - max_lag), end, left):
+                    if end - at > max_lag:
+                        at = end - REPLAY_BYTES
+                    async for chunk in _read_chunks(file, at, end, left):
                         at = chunk.offset + len(chunk.data)
                         yield chunk
                         if left:

@@ -52,6 +52,8 @@ async def _carry(sockets: list[socket.socket], prefix: bytes) -> None:
             each.setblocking(False)
             # Otherwise the kernel would queue megabytes for a stalled reader.
             each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, CHUNK_BYTES)
+        # The agent is nearby, so a small window costs no speed.
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, CHUNK_BYTES)
         client.send(RELAY_READY)
         async with asyncio.TaskGroup() as both:
             both.create_task(_copy(client, server, prefix))

@@ -6,6 +6,7 @@ A request without the WebSocket upgrade only checks that the stream can be opene
 from __future__ import annotations
 
 import contextlib
+import socket
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
@@ -108,6 +109,8 @@ async def _upgrade(request: web.Request, ping_s: float | None) -> web.WebSocketR
     link = web.WebSocketResponse(compress=False, max_msg_size=MAX_MESSAGE_BYTES, heartbeat=ping_s)
     if request.transport is not None and (connection := request.get_extra_info("socket")):
         keep_alive(connection)
+        # Queue little for a slow client, which must read all of it before the effect of Ctrl-C.
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, tunnel.READ_BYTES)
         request.transport.set_write_buffer_limits(tunnel.READ_BYTES)
     await link.prepare(request)
     return link
