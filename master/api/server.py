@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import resource
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -24,7 +23,8 @@ from master.jobs.host import JobHost, realm_for
 from master.relay.service import RelayService
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
-from mesos_py.errors import MesosPyError, NotLeader, Refused
+from mesos_py.errors import Conflict, MesosPyError, NotLeader
+from mesos_py.host.open_files import raise_open_file_limit
 from mesos_py.model import job_credentials
 from mesos_py.security.caller import Caller, Login
 from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
@@ -237,7 +237,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     ) -> transfer_pb2.RelayTicket:
         async with self._leading(context, Realm.FRAMEWORKS) as (operator, caller):
             if self._relay is None:
-                raise Refused("the relay is off; it needs --front lean and --relay-streams above 0")
+                raise Conflict("the relay is off; see the master's --front and --relay-streams")
             return self._relay.issue(operator.cluster, request, caller)
 
     @contextlib.asynccontextmanager
@@ -283,14 +283,6 @@ _LOCAL: Final[dict[int, Callable[[OperatorRouter], op.Response]]] = {
     op.Call.GET_METRICS: OperatorRouter.get_metrics,
     op.Call.GET_MASTER: OperatorRouter.get_master,
 }
-
-
-def raise_open_file_limit() -> None:
-    """Raise the soft limit to the hard one. Each agent needs a descriptor, and 1024 is common."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    # This fails if the hard limit exceeds fs.nr_open; the soft limit then stays.
-    with contextlib.suppress(ValueError, OSError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 class GrpcServer:

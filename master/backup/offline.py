@@ -9,7 +9,6 @@ import sys
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from master.api.server import raise_open_file_limit
 from master.backup import file
 from master.core.state.registry import SECURITY_POLICY
 from master.registry import location, restoring, sqlite
@@ -21,6 +20,7 @@ from master.uploads.flags import UploadFlags
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Superseded
+from mesos_py.host.open_files import raise_open_file_limit
 
 
 class Place(NamedTuple):

@@ -104,6 +104,9 @@ def queue(
     spec = spec_of(options)
     request, files = _request_of(spec, options), local_files.files_of(options)
     request["job"] |= fields
+    if "terminal" in fields and options["image"]:
+        # An image's ENTRYPOINT need not run its arguments.
+        request["job"].setdefault("docker", {}).setdefault("parameters", []).append("entrypoint=")
     job, quiet = request["job"], options["quiet"]
     name = job["name"]
     with connect(master, _TIMEOUT_S) as client:

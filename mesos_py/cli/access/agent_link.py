@@ -79,7 +79,13 @@ async def open_link(
                 # aiohttp discards the body of the refusal, so ask again without the upgrade.
                 await _raise_refusal(http, url)
                 raise
-        yield link
+        try:
+            yield link
+        finally:
+            # Do not wait for the agent's reply, because the network may be down.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(0):
+                    await link.close()
 
 
 def _client(relay: Relay, place: Place) -> aiohttp.ClientSession:

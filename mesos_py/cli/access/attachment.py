@@ -21,12 +21,12 @@ from mesos_py.cli.commands.tasks.terminal import raw
 from mesos_py.cli.output import printable
 from mesos_py.cli.running.stdio_options import window_size
 from mesos_py.errors import Conflict, MesosPyError, NotFound, Refused, Unavailable
-from mesos_py.model.streams import OFFSET, STATUS_S, TERMINAL_PATH, is_attachable
+from mesos_py.model.streams import OFFSET, REPLAY_BYTES, STATUS_S, TERMINAL_PATH, is_attachable
 from mesos_py.model.task_states import is_terminal
 from mesos_py.operator import OperatorClient
 from mesos_py.streams.racing import first_of
 from mesos_py.streams.relay import Relay
-from mesos_py.v1.types_pb2 import TASK_STAGING, TASK_STARTING
+from mesos_py.v1.types_pb2 import TASK_STAGING, TASK_STARTING, Task
 
 _STDIN: Final = 0
 _READ_BYTES: Final = 64 * 1024
@@ -35,6 +35,7 @@ _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
 # Long enough for a program to see a size before the next one replaces it.
 _REDRAW_S: Final = 0.1
+_MAX_PROBLEMS: Final = 4
 _CTRL_C: Final = b"\x03"
 
 
@@ -69,8 +70,8 @@ class _Attachment:
         self._input: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._left = asyncio.Event()
         self._has_greeted = self._is_connected = False
-        # Why the shell cannot be reached, if the user has been told.
-        self._problem = ""
+        # What the user has been told about the current outage.
+        self._problems: set[str] = set()
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -86,7 +87,7 @@ class _Attachment:
         passed = self._escape.feed(keys)
         if not keys or self._escape.is_typed or (_CTRL_C in keys and not self._is_connected):
             self._left.set()
-        elif passed and not (self._problem and self._has_greeted):
+        elif passed and not (self._problems and self._has_greeted):
             self._input.put_nowait(passed)
 
     async def _stay_connected(self) -> bool:
@@ -116,6 +117,7 @@ class _Attachment:
         """Return where the shell runs, or None if it is still starting. Blocks."""
         task = find.task_or_ended(self._relay.master, self._task_id, None)
         if is_terminal(task.state):
+            self._show_last_output(task)
             raise _Ended
         if not is_attachable(task.labels):
             hint = f"open one in it with `mesos-py exec -it {self._name} bash`"
@@ -124,10 +126,26 @@ class _Attachment:
             return None
         return place_of(self._relay.master, task)
 
+    def _show_last_output(self, task: Task) -> None:
+        """Show what an ended shell wrote while this client was not connected. Blocks."""
+        ids = task.framework_id.value, task.task_id.value
+        with contextlib.suppress(MesosPyError):
+            for offset, data in self._relay.master.read_log(*ids, offset=-REPLAY_BYTES):
+                if (shown := max(0, (self._screen.offset or 0) - offset)) < len(data):
+                    self._show(offset + shown, data[shown:])
+
+    def _show(self, offset: int, data: bytes) -> None:
+        skipped, data = self._screen.show(offset, data)
+        if skipped:
+            self._say(f"skipped {format_size(skipped)}; see `mesos-py logs {self._name}`")
+        _write(data)
+
     def _report(self, problem: str) -> None:
-        if not self._problem:
+        if not self._problems:
             self._say(f"{problem}; reconnecting (Ctrl-C leaves the shell running)")
-        self._problem = problem
+        elif problem not in self._problems and len(self._problems) < _MAX_PROBLEMS:
+            self._say(problem)
+        self._problems.add(problem)
         # Keys that were typed blindly must not run minutes later.
         while self._has_greeted and not self._input.empty():
             self._input.get_nowait()
@@ -136,9 +154,9 @@ class _Attachment:
         offset = self._screen.offset
         query = {} if offset is None else {"offset": offset}
         async with open_link(self._relay, place, TERMINAL_PATH, **query) as link:
-            if self._problem and self._has_greeted:
+            if self._problems and self._has_greeted:
                 self._say("connected again")
-            self._problem, self._is_connected = "", True
+            self._problems, self._is_connected = set(), True
             with contextlib.suppress(ConnectionError, TimeoutError):
                 await first_of(self._receive(link, place), self._send(link, redraws=offset != 0))
         raise Unavailable("the connection was lost")
@@ -148,10 +166,7 @@ class _Attachment:
             message = await link.receive(_SILENCE_S)
             if message.type is aiohttp.WSMsgType.BINARY:
                 (offset,) = OFFSET.unpack_from(message.data)
-                skipped, data = self._screen.show(offset, message.data[OFFSET.size :])
-                if skipped:
-                    self._say(f"skipped {format_size(skipped)}; see `mesos-py logs {self._name}`")
-                _write(data)
+                self._show(offset, message.data[OFFSET.size :])
             elif message.type is not aiohttp.WSMsgType.TEXT:
                 return
             elif "ended" in (status := message.json()):

@@ -7,7 +7,7 @@ for _file in /etc/environment /etc/default/locale /etc/locale.conf; do
         eval "[ \"\${$_name+set}\" ]" || export "$_name=${_value%[\"\']}"
     done <"$_file"
 done
-if [ -z "$(printenv SHELL)" ]; then
+if ! env | grep -q '^SHELL=.'; then
     SHELL=$(getent passwd "$(id -u)" 2>/dev/null | cut -d: -f7)
     # Service accounts and the accounts in images have no shell that a person would choose.
     case $SHELL in */nologin | */false | /bin/sh) SHELL= ;; esac

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shlex
+import stat
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -52,6 +54,8 @@ Host *.{self._domain}
     User {_quoted(user)}
     IdentityFile {_quoted(key)}
     IdentitiesOnly yes
+    PubkeyAuthentication yes
+    PreferredAuthentications publickey
     # The proxy verifies the task's agent, and each connection has a new host key.
     StrictHostKeyChecking no
     UserKnownHostsFile /dev/null
@@ -91,8 +95,11 @@ Match originalhost "*.{self._domain},!*'*" user "*,!*'*"
 
     def _write_main(self, lines: list[bytes], verb: str) -> None:
         try:
+            mode = stat.S_IMODE(self.main.stat().st_mode) if self.main.exists() else 0o600
+            if not mode & stat.S_IWUSR:
+                raise PermissionError(errno.EACCES, "is read-only")
             # The file may be a link into a repository of dotfiles.
-            write_atomically(self.main.resolve(), b"".join(lines), mode=0o600)
+            write_atomically(self.main.resolve(), b"".join(lines), mode=mode)
         except OSError as error:
             reason = f"{error.strerror}; {verb} its first line yourself: {self.include}"
             raise HostNotReady("file", str(self.main), reason) from None

@@ -11,6 +11,8 @@ from mesos_py.errors import InvalidValue
 
 # As with scp, a slash before the first colon makes a path local.
 _REMOTE: Final = re.compile(r"([^/]+?)(?<!\\):(.*)", re.DOTALL)
+# A source is never local, so the name of its job may contain slashes.
+_SOURCE: Final = re.compile(r"(?![.]*/)(.+?)(?<!\\):(.*)", re.DOTALL)
 
 
 class Source(NamedTuple):
@@ -26,12 +28,12 @@ def parse_source(source: str, dest: str) -> Source:
     if _REMOTE.fullmatch(dest):
         reason = (
             "cannot copy to a task; send files at its launch with `mesos-py run --upload PATH`, "
-            "or put ./ before a local name that has a colon"
+            "use scp after `mesos-py ssh setup`, or put ./ before a local name that has a colon"
         )
         raise InvalidValue("DEST", dest, reason)
     if not dest:
         raise InvalidValue("DEST", dest, "must not be empty")
-    if not (match := _REMOTE.fullmatch(source)):
+    if not (match := _SOURCE.fullmatch(source)):
         raise InvalidValue("TASK:PATH", source, "must name a task and a path, such as train:out")
     task, path = match.groups()
     parts = [part for part in path.split("/") if part]

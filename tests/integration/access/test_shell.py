@@ -88,6 +88,7 @@ def test_shell_refuses_other_work_and_options_that_it_would_ignore(cluster):
     with Terminal(cluster.address, "shell", "train") as shell:
         shell.expect("is not a shell; open one in it with `mesos-py exec -it 1 bash`")
     assert "--gpus applies only to a new shell" in cluster.cli("shell", "dev", "--gpus", "1").err
+    assert "--name: '1'" in cluster.cli("shell", "-d", "--name", "1").err
     assert "is not a terminal" in cluster.cli("shell", input=b"").err
 
 
@@ -114,3 +115,24 @@ def test_exit_of_the_shell_ends_all_detached_programs(cluster):
         assert cluster.cli("exec", "shell", f"kill -0 {pids[0]} && kill -0 {pids[1]}").code == 0
         shell.type("exit\r")
         until(lambda: all(gone(int(pid)) for pid in pids), LIMIT_S)
+
+
+def test_program_left_by_exec_survives_its_own_output(cluster):
+    top = cluster.directory
+    cluster.cli("run", "-d", "--chdir", str(top), "sleep 600")
+    until(lambda: cluster.cli("exec", "1", "mkfifo go").code == 0, LIMIT_S)
+    late = "cat go; seq 99999 && seq 99999 >&2 && touch survived"
+    assert cluster.cli("exec", "1", f"nohup sh -c '{late}' & echo own").out == b"own\n"
+    (top / "go").write_text("")
+    until((top / "survived").exists, LIMIT_S)
+
+
+def test_chdir_accepts_the_home_and_shows_why_a_missing_directory_ends_the_shell(cluster):
+    (cluster.directory / "p").mkdir()
+    with new_shell(cluster, "--chdir", "~/p") as shell:
+        assert shell.value("$PWD") == str(cluster.directory / "p")
+    with new_shell(cluster, "--chdir", "/nope") as shell:
+        shell.expect("/nope")
+        assert shell.process.wait(LIMIT_S) == 126
+    # The latest shell of this name has ended, so the name means the one that still runs.
+    assert b"1 index of submission 1" in cluster.cli("job", "cancel", "shell").out

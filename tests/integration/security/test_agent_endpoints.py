@@ -82,6 +82,9 @@ ROUTES = {
     "/metrics/snapshot": ADMIN,
     "/monitor/statistics": ADMIN,
     "/state": LOGIN,
+    # The task has no such port and no terminal, which only its owner learns.
+    "/streams/port": (401, 401, 404, 409),
+    "/streams/terminal": (401, 401, 404, 400),
     "/system/stats.json": LOGIN,
     "/version": PUBLIC,
 }
@@ -245,6 +248,8 @@ def test_every_agent_route_enforces_its_access_rule(world):
     urls = {"/files": urlsplit(env["MESOS_PY_FILES_URL"]).path + "/stdout"}
     for name in ("browse", "read", "download"):
         urls[f"/files/{name}"] = f"/files/{name}?path={env['MESOS_SANDBOX']}/stdout"
+    for path in ("/streams/port", "/streams/terminal"):
+        urls[path] = f"{path}?port=1&container_id={env['MESOS_CONTAINER_ID']}"
     for prefix in ("", "/slave(1)"):
         found = {
             route: tuple(world.get(who, prefix + urls.get(route, route))[0] for who in callers)

@@ -423,11 +423,16 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
     log = {**running["framework_id"], **running["task_id"], "path": "stdout"}
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
     stdin = transfer_pb2.InputRequest(task_id="ended", **{k: v["value"] for k, v in ids.items()})
+    relay = transfer_pb2.RelayRequest(
+        framework_id=stdin.framework_id, task_id=cursors[0]["task_id"]
+    )
+    has_relay = scene.cluster.master.flags["front"] == "lean"
     upload = {"user": "nobody", "digest": hashlib.sha256(b"x").hexdigest()}
     snapshot = with_restoration(Snapshot(1, {}), 0, resume_runs=False).pack()
     restore = backup_pb2.RestoreRequest(snapshot=snapshot, force=True, check_only=True)
     table = {
         "OperatorService/WriteInput": (UNKNOWN, stdin),
+        "OperatorService/OpenRelay": (UNKNOWN, relay),
         "OperatorService/PutUpload": (DENIED, transfer_pb2.PutUploadRequest(size=1, **upload)),
         "OperatorService/GetUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
         "OperatorService/ReadUpload": (DENIED, transfer_pb2.GetUploadRequest(**upload)),
@@ -466,6 +471,10 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
             name = path.rpartition(".")[2]
             if scene.rpc("anonymous", path, op.Call())[0] is not grpc.StatusCode.UNIMPLEMENTED:
                 served.add(name)
+                if method.name == "OpenRelay" and not has_relay:
+                    statuses = [send(each, path, relay)[0] for each in scene.callers]
+                    assert statuses == [401, 401, *[grpc.StatusCode.ABORTED] * 2]
+                    continue
                 scene.check(name, table[name][0], partial(send, path=path, message=table[name][1]))
     assert served == table.keys()
 

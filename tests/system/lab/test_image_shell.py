@@ -28,13 +28,13 @@ def test_shell_in_an_image_keeps_its_path_and_programs_across_an_agent_restart(l
     ann, config = lab.ann, {"Env": ["PATH=/opt/conda:/bin:/usr/bin"], "WorkingDir": "/app"}
     with Registry() as registry:
         files = openssh_files() | {"/etc/profile": "PATH=/bin"}
-        image = registry.push("dev", files=files, config=config)
+        image = registry.push("dev", files=files, config=config | {"Entrypoint": ["/bin/false"]})
         ann.start_shell("dev", "--image", image, "--network", "bridge")
         ann.start_shell("bare", "--image", registry.push("bare"))
     assert "install openssh-server" in ann.run("ssh", "bare.mesos", "true").err
     (ann.files / "page").write_text("hello")
     ann.output("scp", "page", "dev.mesos:/app/")
-    ann.cli("exec", "dev", "httpd -f -p 127.0.0.1:8000 >/dev/null 2>&1 &")
+    ann.cli("exec", "dev", "httpd -fvv -p 127.0.0.1:8000 &")
     with ann.terminal("shell", "dev") as shell:
         shell.type("KEPT=yes\r")
         assert shell.value("$PWD $PATH") == "/app /opt/conda:/bin:/usr/bin"

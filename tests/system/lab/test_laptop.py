@@ -145,7 +145,7 @@ def test_notebook_and_shell_survive_a_lost_link_and_restarts_of_both_daemons(
             shell.expect("reconnecting")
             until(lambda: time.monotonic() >= back_s, outage_s + LIMIT_S)
             lab.set_link(up=True)
-            shell.expect("printed while away")
+            assert "Unclosed" not in shell.expect("printed while away")
             assert shell.value("$$") == pid
             ann.fetch("http://127.0.0.1:8888/api")
             lab.machine.outside(lambda: run_cell(cell, f"mine is {gpu}"))

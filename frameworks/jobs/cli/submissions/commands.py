@@ -198,7 +198,8 @@ def _control(
     act: Callable[[int, int | str | None], int],
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = [targets.find(session.client, each, changes=True) for each in dict.fromkeys(numbers)]
+    texts, live = dict.fromkeys(numbers), verb == "cancelled"
+    found = [targets.find(session.client, each, live=live, changes=True) for each in texts]
     given = ",".join(indices) if indices else None
     changes = []
     for number, selection in [(e.submission.number, e.selection(given)) for e in found]:

@@ -89,7 +89,7 @@ def _control(
     session: Session, numbers: Sequence[str], result: str, act: Callable[[int], int]
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = {each: targets.find(session.client, each, changes=True) for each in numbers}
+    found = {each: targets.find(session.client, each, live=True, changes=True) for each in numbers}
     for text, target in found.items():
         if target.only is not None:
             reason = f"is one index; name the whole submission, {target.submission.number}"

@@ -45,13 +45,15 @@ def open_shell(master: str | None, work: str | None, options: dict[str, Any]) ->
 
 def _create(master: str | None, client: JobClient, options: dict[str, Any]) -> int:
     try:
-        _, reply, _ = detach.queue(master, options, _FIELDS, PROGRAM)
+        _, reply, notes = detach.queue(master, options, _FIELDS, PROGRAM)
     except InvalidValue as error:
         if any(each in ("terminal", "interactive") for each in (error.field, error.value)):
             raise Refused("the master is too old for shells; use `mesos-py run -it`") from None
         raise
     for text in reply["warnings"]:
         _say(f"warning: {text}")
+    for text in notes if options["detach"] else ():
+        _say(text)
     own = client.submission(reply["number"], records=False)
     alike = client.submissions(name=own.name, user=own.user, active=True, records=False)
     if others := [str(each.number) for each in alike.submissions if each.number != own.number]:
@@ -87,11 +89,17 @@ def _attach(
     from mesos_py.cli.access.attachment import attach
 
     name = f"{number}_{record.index}" if record.index else str(number)
-    if record.task_id is not None and record.end_time is None:
-        with open_master(master, _TIMEOUT_S) as operator:
-            if not attach(operator, record.task_id, name, is_new=is_new):
-                _say(f"shell {name} keeps running; return with `mesos-py shell {name}`")
-                return Exit.OK
+    if record.task_id is not None:
+        try:
+            with open_master(master, _TIMEOUT_S) as operator:
+                has_ended = attach(operator, record.task_id, name, is_new=is_new)
+        except MesosPyError:
+            if is_new:
+                _say(f"shell {name} was created; end it with `mesos-py job cancel {name}`")
+            raise
+        if not has_ended:
+            _say(f"shell {name} keeps running; return with `mesos-py shell {name}`")
+            return Exit.OK
         with contextlib.suppress(TimeoutError, MesosPyError):
             task_id = record.task_id
             for found in client.watch([number], records=True, timeout_s=_TIMEOUT_S):
@@ -101,6 +109,8 @@ def _attach(
     _say(f"shell {name} {_ending(record)}")
     if record.cause == "timeout":
         return Exit.TIMED_OUT
+    if record.cause in ("lost", "preempted"):
+        return Exit.NOT_RUN
     if record.signal is not None:
         return of_signal(record.signal)
     return Exit.NOT_RUN if record.exit_code is None else record.exit_code

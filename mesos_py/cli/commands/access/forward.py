@@ -12,6 +12,7 @@ from mesos_py.cli import completers
 from mesos_py.cli.options import with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
+from mesos_py.host.open_files import raise_open_file_limit
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -53,6 +54,7 @@ def command(
     def locate() -> Place:
         return place_of(client, task_or_instance(client, work, None, index))
 
+    raise_open_file_limit()
     with contextlib.ExitStack() as stack:
         listeners = []
         for local, port in list(map(parse_ports, ports)):

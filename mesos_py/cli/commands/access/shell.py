@@ -20,6 +20,7 @@ from mesos_py.cli.workdir_option import as_path
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.model import entry_scripts
+from mesos_py.model.work_names import NUMBER
 
 _SECTIONS: Final = {
     "Shell": "--name --detach --time-limit --chdir --env --user --kill-grace",
@@ -41,7 +42,9 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
     "registry_config": {
         "help": "With --image: a Docker config.json with credentials for the pull."
     },
-    "own_network": {"help": "Use a private network namespace, which hides ports from other users."},
+    "own_network": {
+        "help": "Use a private network, whose loopback ports other users cannot reach."
+    },
     # The 128 MB of `run` would not hold an editor's server or a notebook.
     "mem": {"default": "1024"},
 }
@@ -78,13 +81,15 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
     period. It ends, with everything in it, when you type `exit` or at its time limit.
 
     Exits with the shell's exit code, with 0 if you leave it running, with 124 at the time limit,
-    and with 4 if the shell could not start or was lost.
+    and with 4 if the shell could not start, or was lost or preempted.
     """
     for each in ctx.command.params if work is not None else ():
         name = each.name or ""
         if name in given and ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE:
             hint = f"to start one with this name, write --name {work}"
             raise click.UsageError(f"{each.opts[-1]} applies only to a new shell; {hint}")
+    if NUMBER.fullmatch(given["name"]):
+        raise InvalidValue("--name", given["name"], "would be taken for a submission's number")
     if not given["detach"]:
         if os.name != "posix":
             raise Refused("attaching needs a Unix terminal; on Windows, use WSL")
@@ -109,7 +114,10 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
     if given["image"]:
         options["containerizer"] = "runc"
     elif given["chdir"] is not None:
-        change, directory = 'cd -- "$1"', as_path("--chdir", options.pop("chdir"))
+        top, _, rest = options.pop("chdir").partition("/")
+        directory = as_path("--chdir", f"./{rest}" if top == "~" else given["chdir"])
+        # A missing directory ends a new shell, but not a later `exec`, which has another $0.
+        change = "cd; " * (top == "~") + 'cd -- "$1" || [ "$0" = sh ] || exit 126'
     if given["chdir"] is None and not (given["uploads"] or given["uris"]):
         # An image's WORKDIR is a better default than the empty home directory in the image.
         change += "" if given["image"] else " || cd 2>/dev/null"

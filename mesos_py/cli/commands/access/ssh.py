@@ -57,6 +57,8 @@ def setup(master: str | None, domain: str, undo: bool) -> None:
 
     if not re.fullmatch(r"[a-z][a-z0-9-]{0,62}", domain):
         raise InvalidValue("--domain", domain, "must be lower-case letters, digits and '-'")
+    if len(domain) == 2 or domain in ("com", "edu", "gov", "local", "net", "org"):
+        raise InvalidValue("--domain", domain, "would capture the names of real hosts")
     files = SshFiles(domain)
     if undo:
         files.remove()

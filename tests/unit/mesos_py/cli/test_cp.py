@@ -68,6 +68,7 @@ def test_dash_writes_the_file_to_stdout(cp):
 
 def test_task_ends_at_the_first_unescaped_colon():
     assert parse_source(r"a\:b:logs/12:00", ".") == ("a:b", "logs/12:00", "12:00")
+    assert parse_source("shop/web:who", ".") == ("shop/web", "who", "who")
 
 
 @pytest.mark.parametrize(

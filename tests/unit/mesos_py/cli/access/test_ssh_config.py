@@ -6,7 +6,7 @@ import pytest
 
 pytestmark = pytest.mark.needs("ssh", "ssh-keygen")
 
-OWN = b"# caf\xe9\r\nHost *\n  User other\n  ControlPath /tmp/%C"
+OWN = b"# caf\xe9\r\nHost *\n  User other\n  PubkeyAuthentication no\n  ControlPath /tmp/%C"
 
 
 @pytest.fixture
@@ -30,6 +30,7 @@ def test_setup_applies_only_to_its_domain_and_can_be_repeated_and_undone(config,
         assert cli("ssh", "setup", "--master", master).code == 0
     found = settings(config, "Dev_1.mesos")
     assert (found["user"], found.get("controlpath")) == ("ann", None)
+    assert found["pubkeyauthentication"] in ("yes", "true")
     assert "MESOS_PY_MASTER=new:5060" in found["proxycommand"]
     other = settings(config, "example.com")
     assert (other["user"], other["stricthostkeychecking"]) == ("other", "ask")
@@ -45,6 +46,13 @@ def test_name_with_a_quote_never_reaches_the_proxy_command(config, cli, target):
     assert "proxycommand" not in settings(config, *target)
 
 
-def test_domain_with_a_pattern_is_refused(config, cli):
-    assert "--domain: 'x *'" in cli("ssh", "setup", "--domain", "x *").err
+@pytest.mark.parametrize("domain", ["x *", "com", "de"])
+def test_domain_that_would_match_other_hosts_is_refused(config, cli, domain):
+    assert f"--domain: '{domain}'" in cli("ssh", "setup", "--domain", domain).err
+    assert config.read_bytes() == OWN
+
+
+def test_read_only_config_is_kept_and_the_line_to_add_is_shown(config, cli):
+    config.chmod(0o444)
+    assert "add its first line yourself: Include" in cli("ssh", "setup").err
     assert config.read_bytes() == OWN
