@@ -28,9 +28,8 @@ def memory_hint(code: int) -> str:
 
 
 def _signal(number: int) -> str:
-    name = _NAMES.get(number, "")
-    if hasattr(signal, name):
-        text = signal.strsignal(getattr(signal, name))
-    else:
-        name, text = f"signal {number}", name.replace("SIGRTMIN+", "real-time signal ")
+    name = _NAMES.get(number, f"signal {number}")
+    if offset := name.partition("+")[2]:
+        return f"signal {number} (real-time signal {offset})"
+    text = signal.strsignal(getattr(signal, name)) if hasattr(signal, name) else ""
     return f"{name} ({text.lower()})" if text else name

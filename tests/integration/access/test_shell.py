@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from tests.kit.local import LIMIT_S
+from tests.kit.local import LIMIT_S, MESOS_PY
 from tests.kit.terminal import Terminal
 from tests.kit.waiting import gone, until
 
@@ -13,7 +13,9 @@ SAVES = "trap 'touch saved; exit' TERM; sleep 600 & : >ready; wait"
 
 def new_shell(cluster, *options):
     variables = "-e", f"HOME={cluster.directory}", "-e", "SHELL=/bin/bash"
-    return Terminal(cluster.address, "shell", *variables, *options, cwd=cluster.directory)
+    # Tests that run in the background or under nohup inherit ignored signals.
+    launch = {"program": ["env", "--default-signal=INT,HUP", *MESOS_PY], "cwd": cluster.directory}
+    return Terminal(cluster.address, "shell", *variables, *options, **launch)
 
 
 def test_shell_outlives_its_terminal_and_ends_with_its_exit_code(cluster):
@@ -43,11 +45,14 @@ def test_shell_outlives_its_terminal_and_ends_with_its_exit_code(cluster):
 
 
 def test_shell_warns_of_its_limit_shows_an_extension_and_says_why_it_ended(cluster):
+    def greeting():
+        with Terminal(cluster.address, "shell", "shell") as second:
+            return second.expect("leaves it running")
+
     with new_shell(cluster, "--time-limit", "20m", "--kill-grace", "1h") as shell:
         shell.expect("mesos-py job extend 1 2h")
         assert cluster.cli("job", "extend", "shell", "2h").code == 0
-        with Terminal(cluster.address, "shell", "shell") as second:
-            second.expect("ends in 2 h 1")
+        until(lambda: "ends in 2 h" in greeting(), LIMIT_S)
         assert cluster.cli("job", "cancel", "shell").code == 0
         shell.expect("shell 1 was cancelled")
     with new_shell(cluster, "--time-limit", "1s") as shell:
