@@ -234,6 +234,7 @@ nav:
       - benchmarks/jobs.md
       - benchmarks/submissions.md
       - benchmarks/futures.md
+      - benchmarks/relay.md
       - benchmarks/engines.md
       - benchmarks/isolation.md
       - benchmarks/security.md
