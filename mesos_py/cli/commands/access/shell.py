@@ -89,7 +89,7 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
             hint = f"to start one with this name, write --name {work}"
             raise click.UsageError(f"{each.opts[-1]} applies only to a new shell; {hint}")
     if NUMBER.fullmatch(given["name"]):
-        raise InvalidValue("--name", given["name"], "would be taken for a submission's number")
+        raise InvalidValue("--name", given["name"], "must not look like a submission number")
     if not given["detach"]:
         if os.name != "posix":
             raise Refused("attaching needs a Unix terminal; on Windows, use WSL")
