@@ -31,6 +31,7 @@ from agent.core.state.records import (
 )
 from agent.core.tasks import check_schedule, completion_deadline, loans, time_limits
 from mesos_py.base.clock import Now
+from mesos_py.base.consumption import Consumption
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import HostNotReady, InvalidValue, MesosPyError
 from mesos_py.model.loans import Loans
@@ -226,7 +227,7 @@ class _Restorer:
 
     def container(self, record: Record) -> None:
         saved = _parse(record, checkpoint_pb2.Container())
-        framework_id = saved.framework_id.value
+        framework_id, used = saved.framework_id.value, saved.total_usage
         executor = Executor(
             key=(framework_id, saved.executor_id.value),
             container_id=saved.container_id,
@@ -242,6 +243,7 @@ class _Restorer:
             knows_volumes=saved.knows_volumes,
             devices={name: tuple(saved.devices[name].names) for name in sorted(saved.devices)},
             device_env=dict(saved.device_env),
+            used=Consumption(used.peak_memory_bytes, used.user_seconds, used.system_seconds),
         )
         if executor.info is not None:
             executor.resources = Resources.from_proto("executor", executor.info.resources)

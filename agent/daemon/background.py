@@ -23,6 +23,7 @@ from agent.health.processes import ProcessChecks
 from agent.usage.network import NetworkSampler
 from agent.usage.totals import report_totals
 from mesos_py.errors import InternalError
+from mesos_py.v1.agent_pb2 import Call
 
 
 class BackgroundTasks:
@@ -83,9 +84,14 @@ def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
 def connect_to_master(tasks: BackgroundTasks, flags: AgentFlags, parts: Components) -> None:
     """Start connecting to the master and sampling the usage to report to it."""
     link = parts.link
+
+    def sampled(totals: Call.Usage | None) -> None:
+        parts.shell.flush_container_events()  # Checkpoint new memory peaks.
+        link.report_usage(totals)
+
     tasks.run_essential("link to the master", link.run())
     if interval_s := flags.usage_sample_interval_s:
-        tasks.run(report_totals(parts.usage, interval_s, link.report_usage))
+        tasks.run(report_totals(parts.usage, interval_s, sampled))
     if interval_s := flags.network_sample_interval_s:
         addresses = [ip for ip in (flags.advertise_ip, flags.ip) if ip is not None]
         sampler = NetworkSampler(

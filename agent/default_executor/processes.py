@@ -194,7 +194,7 @@ class TaskProcesses:
             self._stop_timer = asyncio.get_running_loop().call_later(wait_s, self._advance_stops)
 
     def _reap(self) -> None:
-        for task_id, status in self._processes.reap():
+        for task_id, status, _ in self._processes.reap():
             self._stops.end(task_id)
             unknown = "" if status is not None else "the process was reaped elsewhere"
             self._secrets.remove(self._secrets_owner(task_id))

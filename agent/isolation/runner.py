@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import TypeVar
 
 from agent.core.state.effects import ContainerSpec
@@ -223,6 +224,16 @@ class IsolatorRunner:
     async def read_usage(self, container_id: str) -> Mapping[str, float]:
         """Read the container's usage in its worker thread. Return {} if there are no isolators."""
         return await self.run(container_id, lambda: self.usage(container_id)) if self.active else {}
+
+    def read_cgroups(self, container_id: str, use: Callable[[Mapping[str, float]], None]) -> None:
+        """Call `use` in the container's thread with its cgroup statistics, if they are readable."""
+
+        def work(isolator: Isolator) -> None:
+            use(isolator.usage(container_id))
+
+        for each in self._isolators:
+            if each.__module__.startswith("agent.isolation.cgroups."):
+                self._submit(container_id, partial(work, each))
 
     def usage(self, container_id: str) -> dict[str, float]:
         """Merge the usage that each isolator reports for the container. Blocks."""

@@ -7,7 +7,7 @@ children belongs to it, and no scan of all processes is needed.
 Each task of the default executor leads a process group in the executor's session. This lets the
 warden find the tasks, regardless of their environment, when the executor is killed.
 
-The warden imports this module, so it may only depend on the standard library.
+The warden imports this module, so it may only depend on the standard library and `consumption`.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
+
+from mesos_py.base.consumption import UNMEASURED, Consumption
 
 # Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
@@ -45,6 +47,8 @@ class Exited(NamedTuple):
 
     container_id: str
     status: int | None
+    # What the reaped processes used. Not measured by a `shared` tracker.
+    used: Consumption = UNMEASURED
 
 
 class _Group:
@@ -52,6 +56,7 @@ class _Group:
 
     __slots__ = (
         *("container_id", "has_ended", "heir", "in_grace", "is_spared", "orphans", "pid", "status"),
+        "used",
     )
 
     def __init__(self, container_id: str, pid: int) -> None:
@@ -68,6 +73,7 @@ class _Group:
         self.is_spared = False
         # The id of another container that adopts this container's orphans, or "".
         self.heir = ""
+        self.used = UNMEASURED
 
 
 class Processes:
@@ -178,7 +184,7 @@ class Processes:
                 del self._exiting[group.container_id]
                 if self._groups.get(group.container_id) is group:
                     del self._groups[group.container_id]
-                ended.append(Exited(group.container_id, group.status))
+                ended.append(Exited(group.container_id, group.status, group.used))
         return ended
 
     def kill_all(self) -> None:
@@ -218,14 +224,22 @@ class Processes:
                         yield pid, status
             yield from self._wait_for_orphans()
             return
-        while True:
-            try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:
-                return
-            if pid == 0:
-                return
-            yield pid, status
+        while (exited := _peek_exited()) is not None:
+            # An orphan may exit before it is adopted. Its session is readable until it is reaped.
+            group = self._owner.get(exited) or self._group_by_session(exited)
+            _, status, usage = os.wait4(exited, 0)
+            if group is not None:
+                used = Consumption(usage.ru_maxrss * 1024, usage.ru_utime, usage.ru_stime)
+                group.used = group.used.plus(used)
+            yield exited, status
+
+    def _group_by_session(self, pid: int) -> _Group | None:
+        try:
+            leader = os.getsid(pid)
+        except OSError:
+            return None
+        exiting = (group for group in self._exiting.values() if group.pid == leader)
+        return self._owner.get(leader) or next(exiting, None)
 
     def _wait_for_orphans(self) -> Iterator[tuple[int, int]]:
         if self._others is None:

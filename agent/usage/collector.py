@@ -9,16 +9,20 @@ from typing import Any, Final, TypeAlias
 from agent.core import operator_views
 from agent.core.operator_views import Container
 from agent.core.state.agent_state import AgentState
+from agent.core.state.records import fill_usage
 from agent.core.state.usage_series import UsageSeries
 from agent.usage import processes
 from agent.usage.statistics import add_soft_limits, cpu_and_memory, statistics
 from mesos_py.base.clock import Clock
+from mesos_py.base.consumption import Consumption
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.usage")
 
 # Timeout after which a slow isolator's statistics are omitted.
 ISOLATOR_TIMEOUT_S: Final = 1.0
+# A container is checkpointed again when its peak memory has grown by this factor.
+_CHECKPOINT_GROWTH: Final = 1.05
 
 
 # Returns a container's usage (see agent.isolation.base.Usage), or {} if it is not measured.
@@ -90,7 +94,19 @@ class UsageCollector:
                 used = statistics(merged, now.wall_s)
                 add_soft_limits(used, each.resources)
                 each.resource_statistics.CopyFrom(used)
+                self._update_total(each)
         return found
+
+    def _update_total(self, container: Container) -> None:
+        if (executor := self._state.containers.get(container.container_id.value)) is None:
+            return
+        now = container.resource_statistics
+        sample = Consumption(now.mem_rss_bytes, now.cpus_user_time_secs, now.cpus_system_time_secs)
+        executor.used = executor.used.at_least(sample)
+        fill_usage(container.total_usage, executor.used)
+        if executor.used.peak_bytes > executor.saved_peak_bytes * _CHECKPOINT_GROWTH:
+            executor.saved_peak_bytes = executor.used.peak_bytes
+            self._state.journal.container(executor)
 
     async def _query_isolators(self, ids: list[str]) -> dict[str, Mapping[str, float]]:
         for container_id in ids:

@@ -911,6 +911,7 @@ class Response(_message.Message):
             TASK_IDS_FIELD_NUMBER: _builtins.int
             RESOURCES_FIELD_NUMBER: _builtins.int
             CUSTOM_EXECUTOR_FIELD_NUMBER: _builtins.int
+            TOTAL_USAGE_FIELD_NUMBER: _builtins.int
             executor_name: _builtins.str
             custom_executor: _builtins.bool
             @_builtins.property
@@ -931,6 +932,10 @@ class Response(_message.Message):
             def resources(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]:
                 """Resources allocated to the container's tasks and custom executor."""
 
+            @_builtins.property
+            def total_usage(self) -> _types_pb2.TotalUsage:
+                """The highest usage that the agent has sampled."""
+
             def __init__(
                 self,
                 *,
@@ -943,10 +948,11 @@ class Response(_message.Message):
                 task_ids: _abc.Iterable[_types_pb2.TaskID] | None = ...,
                 resources: _abc.Iterable[_types_pb2.Resource] | None = ...,
                 custom_executor: _builtins.bool = ...,
+                total_usage: _types_pb2.TotalUsage | None = ...,
             ) -> None: ...
-            _HasFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "container_status", b"container_status", "executor_id", b"executor_id", "framework_id", b"framework_id", "resource_statistics", b"resource_statistics"]  # noqa: Y015
+            _HasFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "container_status", b"container_status", "executor_id", b"executor_id", "framework_id", b"framework_id", "resource_statistics", b"resource_statistics", "total_usage", b"total_usage"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "container_status", b"container_status", "custom_executor", b"custom_executor", "executor_id", b"executor_id", "executor_name", b"executor_name", "framework_id", b"framework_id", "resource_statistics", b"resource_statistics", "resources", b"resources", "task_ids", b"task_ids"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "container_status", b"container_status", "custom_executor", b"custom_executor", "executor_id", b"executor_id", "executor_name", b"executor_name", "framework_id", b"framework_id", "resource_statistics", b"resource_statistics", "resources", b"resources", "task_ids", b"task_ids", "total_usage", b"total_usage"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -184,6 +184,7 @@ class Container(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
     DEVICE_ENV_FIELD_NUMBER: _builtins.int
+    TOTAL_USAGE_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     """Unset until the first process starts. The start time (field 22 of /proc/PID/stat) detects
@@ -238,6 +239,10 @@ class Container(_message.Message):
 
     @_builtins.property
     def device_env(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def total_usage(self) -> _types_pb2.TotalUsage:
+        """The highest usage that the agent has sampled."""
+
     def __init__(
         self,
         *,
@@ -264,10 +269,11 @@ class Container(_message.Message):
         role: _builtins.str = ...,
         devices: _abc.Mapping[_builtins.str, Global___Container.Devices] | None = ...,
         device_env: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        total_usage: _types_pb2.TotalUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "launched", b"launched", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "launched", b"launched", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks", "total_usage", b"total_usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "device_env", b"device_env", "devices", b"devices", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "device_env", b"device_env", "devices", b"devices", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "total_usage", b"total_usage", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__deadline_monotonic: _TypeAlias = _typing.Literal["deadline_monotonic"]  # noqa: Y015
     _WhichOneofArgType__deadline_monotonic: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic"]  # noqa: Y015

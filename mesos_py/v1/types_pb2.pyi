@@ -3169,6 +3169,7 @@ class TaskStatus(_message.Message):
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     SIDECAR_EXITS_FIELD_NUMBER: _builtins.int
     MACHINE_DOWN_FIELD_NUMBER: _builtins.int
+    TOTAL_USAGE_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3217,6 +3218,10 @@ class TaskStatus(_message.Message):
     def pause(self) -> Global___TaskPause:
         """Set by the master on the TASK_RUNNING updates of a task that lends or has lent its CPUs."""
 
+    @_builtins.property
+    def total_usage(self) -> Global___TotalUsage:
+        """In the final update of a command task, if the agent could measure the task."""
+
     def __init__(
         self,
         *,
@@ -3245,10 +3250,11 @@ class TaskStatus(_message.Message):
         wait_reason: _builtins.str | None = ...,
         sidecar_exits: _builtins.str | None = ...,
         machine_down: _builtins.bool | None = ...,
+        total_usage: Global___TotalUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -3308,6 +3314,34 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__wait_reason) -> _WhichOneofReturnType__wait_reason | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
+
+@_typing.final
+class TotalUsage(_message.Message):
+    """What all processes of a container have used since its start. An extension by mesos-py."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PEAK_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    USER_SECONDS_FIELD_NUMBER: _builtins.int
+    SYSTEM_SECONDS_FIELD_NUMBER: _builtins.int
+    peak_memory_bytes: _builtins.int
+    """The highest resident memory, or 0 if it is unknown."""
+    user_seconds: _builtins.float
+    system_seconds: _builtins.float
+    def __init__(
+        self,
+        *,
+        peak_memory_bytes: _builtins.int = ...,
+        user_seconds: _builtins.float = ...,
+        system_seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["peak_memory_bytes", b"peak_memory_bytes", "system_seconds", b"system_seconds", "user_seconds", b"user_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TotalUsage: _TypeAlias = TotalUsage  # noqa: Y015
 
 @_typing.final
 class NetworkInfo(_message.Message):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -31,6 +31,7 @@ from agent.isolation.runner import IsolatorRunner
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
+from mesos_py.base.consumption import UNMEASURED, Consumption
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -59,6 +60,17 @@ class TrackedContainer:
     signal: Signal | None = None
     # The signal name passed to `stop`, which replaces SIGTERM. "" selects the default stop signal.
     stop_signal: str | None = None
+    used: Consumption = UNMEASURED
+
+    def add_cgroup_usage(self, usage: Mapping[str, float]) -> None:
+        """Correct the warden's figures with the final statistics of the container's cgroups."""
+        peak_bytes = self.used.peak_bytes
+        # A cgroup's peak includes page cache, so it is only an upper bound. Before an OOM kill,
+        # however, the kernel has dropped the cache.
+        if charged := int(usage.get("memory_peak_bytes", 0)):
+            peak_bytes = charged if usage.get("memory_oom_kills") else min(peak_bytes, charged)
+        times = usage.get("cpu_user_seconds", 0.0), usage.get("cpu_system_seconds", 0.0)
+        self.used = self.used._replace(peak_bytes=peak_bytes).at_least(Consumption(0, *times))
 
 
 class Containers:
@@ -167,6 +179,9 @@ class Containers:
             self.started(container_id, detail)
         elif event == "failed":
             self.fail(container_id, detail, never_ran=True)
+        elif event == "used":
+            if container_id in self.tracked:
+                self.tracked[container_id].used = Consumption(*detail)
         elif event == "ended":
             self.ended(container_id, Exit(detail))
         elif event == "signalled":
@@ -268,6 +283,7 @@ class Containers:
             self._finish(container_id, exit, limitation)
             self._events.flush_container_events()
 
+        self.isolator_runner.read_cgroups(container_id, container.add_cgroup_usage)
         self.isolator_runner.end(container_id, gone)
 
     def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
@@ -277,7 +293,7 @@ class Containers:
             exit = self._supervised_exit(container_id, exit)
         elif images and (failure := images.start_failure(container_id)) and limitation is None:
             self.fail(container_id, failure)
-        if self.tracked.pop(container_id, None) is None:
+        if (container := self.tracked.pop(container_id, None)) is None:
             return
         self.probes.forget(container_id)
         self.stdin.forget(container_id)
@@ -286,4 +302,4 @@ class Containers:
             # A task that exited with status 0 survived the limitation.
             fatal = limitation.fatal and exit.status != 0
             self._events.container_limited(container_id, replace(limitation, fatal=fatal))
-        self._events.container_ended(container_id, exit)
+        self._events.container_ended(container_id, exit._replace(used=container.used))

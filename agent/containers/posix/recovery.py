@@ -54,6 +54,8 @@ async def recover(c: Containers, saved: Sequence[SavedContainer]) -> None:
     )
     recovered = reconcile.recovered(saved, outcomes)
     await asyncio.to_thread(c.isolator_runner.recover, recovered)
+    for message in known.usage:
+        c.handle_message(message)
     for each in saved:
         _recover_container(c, each, outcomes[each.container_id])
     _drop_unknown(c, {each.container_id for each in saved}, known)

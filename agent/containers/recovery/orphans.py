@@ -92,7 +92,7 @@ class Orphans:
             self.signal(container_id, signal.SIGKILL)
 
     def reap(self) -> None:
-        for container_id, status in self._orphans.reap():
+        for container_id, status, _ in self._orphans.reap():
             self._ended(container_id, Exit(status, EXIT_UNOBSERVED if status is None else ""))
         if self._orphans.needs_rescan and self._retry is None:
             loop = asyncio.get_running_loop()

@@ -39,6 +39,8 @@ class WardenState:
     alive: dict[str, int] | None
     # Its "ended" and "failed" messages, by container id.
     results: dict[str, list[Any]] = field(default_factory=dict)
+    # Its "used" messages.
+    usage: list[list[Any]] = field(default_factory=list)
 
 
 def from_warden(attached: Attached) -> tuple[WardenState, list[list[Any]]]:
@@ -46,16 +48,19 @@ def from_warden(attached: Attached) -> tuple[WardenState, list[list[Any]]]:
     messages = attached.messages
     ready = next(n for n, message in enumerate(messages) if message[0] == "ready")
     before = messages[:ready]
-    return WardenState(
-        alive={message[1]: message[2] for message in before if message[0] == "have"},
-        results={message[1]: message for message in before if message[0] != "have"},
-    ), messages[ready + 1 :]
+    alive = {message[1]: message[2] for message in before if message[0] == "have"}
+    return _state_of(alive, before), messages[ready + 1 :]
+
+
+def _state_of(alive: dict[str, int] | None, messages: list[list[Any]]) -> WardenState:
+    results = {each[1]: each for each in messages if each[0] in ("ended", "failed")}
+    return WardenState(alive, results, [each for each in messages if each[0] == "used"])
 
 
 def from_results_file(work_dir: str) -> WardenState:
     """Load the results that an exited warden saved. A corrupt file is logged and ignored."""
     try:
-        return WardenState(None, {message[1]: message for message in read_results(work_dir)})
+        return _state_of(None, read_results(work_dir))
     except (OSError, ValueError) as error:
         log.error("failed to read the previous warden's results", error=error)
         return WardenState(None)

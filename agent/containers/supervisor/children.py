@@ -94,7 +94,7 @@ class Children:
 
     def advance(self) -> None:
         """Collect exits and send the signals that are due."""
-        for name, status in self._processes.reap():
+        for name, status, _ in self._processes.reap():
             assert status is not None  # nothing else reaps in this process
             self._running[name].status = status
         self._stops.advance()

@@ -16,6 +16,7 @@ Warden to agent:
 
     ["started", id, pid]
     ["failed", id, reason]                   the container could not be started
+    ["used", id, [bytes, user, system]]      precedes "ended"; older agents ignore it
     ["ended", id, status]                    all its processes exited; the wait status
     ["probing", id, pid]                     a probe or nested container started
     ["probed", id, [status, output, reason]] it exited, or failed to start (status null)

@@ -6,7 +6,7 @@ reports exits to the next agent. It also signals the processes of stopping tasks
 See docs/internals/decisions/0002-warden.md.
 
 The warden is single-threaded and must stay small, so it may only depend on the standard library and
-`syscalls` and `prctl` of `mesos_py.base`.
+`syscalls`, `prctl` and `consumption` of `mesos_py.base`.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError, StartRequest, for_joining
+from mesos_py.base.consumption import UNMEASURED, Consumption
 from mesos_py.base.prctl import become_subreaper
 
 # Maximum reply delay while more starts are queued.
@@ -80,6 +81,8 @@ class Warden:
         self._waiting: set[str] = set()
         # Exit and failure messages that the agent has not checkpointed yet.
         self._results: dict[str, list[Any]] = {}
+        # What each container's reaped processes have used, until the container is forgotten.
+        self._used: dict[str, Consumption] = {}
         # Exits to report once the container's nested containers have exited too.
         self._delayed: dict[str, int | None] = {}
         self._replies: list[list[Any]] = []
@@ -189,7 +192,7 @@ class Warden:
         self._set_link(link)
         running = self._processes.running()
         self._replies = [["have", *each] for each in running if each[0] not in self._probes]
-        self._replies.extend(self._results.values())
+        self._replies.extend(self._with_usage(*self._results.values()))
         self._replies.append(["ready", protocol.VERSION])
 
     def _on_agent_lost(self) -> None:
@@ -259,7 +262,7 @@ class Warden:
             fd = os.open(name, flags, 0o600, dir_fd=root)
             with os.fdopen(fd, "wb") as file:
                 header = ["format", protocol.ENDS_FORMAT]
-                file.write(protocol.pack([header, *self._results.values()]))
+                file.write(protocol.pack([header, *self._with_usage(*self._results.values())]))
             os.rename(name, protocol.ENDS_NAME, src_dir_fd=root, dst_dir_fd=root)
 
     def _on_link_ready(self, mask: int) -> None:
@@ -299,6 +302,7 @@ class Warden:
             self._stops.begin(Target(message[1], *where), order)
         elif message[0] == "forget":
             self._results.pop(message[1], None)
+            self._used.pop(message[1], None)
         elif message[0] == "on_agent_loss":
             self._on_agent_loss = OnAgentLoss(message[1])
             self._recovery_timeout_s = message[2]
@@ -336,6 +340,7 @@ class Warden:
             self._result(["failed", container_id, text])
         else:
             self._processes.add(container_id, pid)
+            self._used[container_id] = UNMEASURED
             self._probes.remember(for_joining(request, pid))
             self._replies.append(["started", container_id, pid])
 
@@ -387,14 +392,17 @@ class Warden:
             self._processes.signal(probe_id, signal.SIGKILL)
 
     def _reap(self) -> None:
-        for container_id, status in self._processes.reap():
+        for container_id, status, used in self._processes.reap():
+            is_probe = container_id in self._probes
+            parent_id = self._probes.container_of(container_id) if is_probe else container_id
+            if parent_id in self._used:
+                self._used[parent_id] = self._used[parent_id].plus(used)
             if self._stops.survivors(container_id):
                 self._outlived[container_id] = status
                 continue
-            if container_id not in self._probes:
+            if not is_probe:
                 self._on_exit(container_id, status)
                 continue
-            parent_id = self._probes.container_of(container_id)
             output, reason = self._probes.ended(container_id)
             if self._link is not None:
                 self._replies.append(["probed", container_id, [status, output, reason]])
@@ -412,7 +420,12 @@ class Warden:
     def _result(self, answer: list[Any]) -> None:
         self._results[answer[1]] = answer
         if self._link is not None:
-            self._replies.append(answer)
+            self._replies.extend(self._with_usage(answer))
+
+    def _with_usage(self, *results: list[Any]) -> list[list[Any]]:
+        # The usage comes first, because an older agent keeps the last message for each container.
+        used = [["used", each[1], self._used[each[1]]] for each in results if each[1] in self._used]
+        return [*used, *results]
 
     def _send(self) -> None:
         assert self._link is not None

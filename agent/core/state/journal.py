@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple, TypeAlias
 
 from agent.core.state.effects import TaskKey
-from agent.core.state.records import Cause, Executor, Task
+from agent.core.state.records import Cause, Executor, Task, fill_usage
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import reserved_part
 from mesos_py.v1 import checkpoint_pb2
@@ -154,6 +154,7 @@ def _container(executor: Executor) -> bytes:
         knows_volumes=executor.knows_volumes,
     )
     _set_owner(record.owner, executor)
+    fill_usage(record.total_usage, executor.used)
     for resource, names in executor.devices.items():
         record.devices[resource].names.extend(names)
     if executor.device_env:

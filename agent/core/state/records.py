@@ -12,6 +12,7 @@ from agent.core.state.effects import ExecutorKey, TaskKey
 from agent.core.state.fair_order import FairOrder
 from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
+from mesos_py.base.consumption import UNMEASURED, Consumption
 from mesos_py.model.loans import Loans
 from mesos_py.model.stopping import signal_name
 from mesos_py.model.task_output import FOLLOWED_LABEL
@@ -41,6 +42,12 @@ class Progress(NamedTuple):
     sidecar_exits: str = ""
 
 
+def fill_usage(message: pb.TotalUsage, used: Consumption) -> None:
+    """Copy `used` to a message field, which stays unset if nothing was measured."""
+    if used != UNMEASURED:
+        message.peak_memory_bytes, message.user_seconds, message.system_seconds = used
+
+
 class Exit(NamedTuple):
     """The wait status of a container's main process, or the reason why it is unknown."""
 
@@ -51,6 +58,7 @@ class Exit(NamedTuple):
     # Whether the main command succeeded before any stop request. A later stop affects only the
     # sidecars, and does not change the task's outcome.
     is_complete: bool = False
+    used: Consumption = UNMEASURED
 
     @property
     def signal(self) -> int | None:
@@ -67,7 +75,8 @@ class Exit(NamedTuple):
         return (self.status >> 8) & 0xFF
 
     def fill(self, status: pb.TaskStatus) -> None:
-        """Set `status.exit_status` if the wait status is known."""
+        """Set the usage and the exit status in `status`, if they are known."""
+        fill_usage(status.total_usage, self.used)
         if self.status is None:
             return
         if self.signal is not None:
@@ -318,6 +327,9 @@ class Executor:
     has_monotonic_end: bool = True
     # The container's CPU and memory samples, or None before the first sample. Not checkpointed.
     usage: UsageSeries | None = None
+    # The highest usage in any sample, and the peak that last caused a checkpoint.
+    used: Consumption = UNMEASURED
+    saved_peak_bytes: int = 0
     # The assigned device names by resource, and the environment variables for those devices.
     devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
     device_env: dict[str, str] = field(default_factory=dict)

@@ -8,6 +8,7 @@ from agent.core.state.records import Cause, Exit, Progress, Reason
 from agent.core.tasks import check_schedule, command_tasks, executors, launch_waits
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
+from mesos_py.base.consumption import UNMEASURED
 from mesos_py.errors import shortened
 from mesos_py.v1 import types_pb2 as pb
 
@@ -90,9 +91,10 @@ def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
         s.drop("unknown container ended", container=container_id)
         return
     if executor.custom:
-        executors.ended(s, executor, exit, now)
+        # The tasks of an executor share its container, so none has a usage of its own.
+        executors.ended(s, executor, exit._replace(used=UNMEASURED), now)
     else:
-        command_tasks.ended(s, executor, exit, now)
+        command_tasks.ended(s, executor, exit._replace(used=exit.used.at_least(executor.used)), now)
     s.forget(executor, now)
     emit_stop_if_idle(s)
 

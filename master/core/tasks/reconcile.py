@@ -136,6 +136,8 @@ def _send_known(
         if is_terminal(state) and latest.HasField("exit_status"):
             # This answer can overtake the agent's own update after a failover.
             status.exit_status.CopyFrom(latest.exit_status)
+        if latest.HasField("total_usage"):
+            status.total_usage.CopyFrom(latest.total_usage)
         if latest.wait_reason and latest.state == state:
             status.wait_reason = latest.wait_reason
         if latest.sidecar_exits:
