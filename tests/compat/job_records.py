@@ -65,6 +65,10 @@ def _busy_world():
         world.principal = "bob"
         world.apply(batch("noticed", paused=True))
         world.run_for(1)
+    if FORMAT >= 10:
+        job = {"command": "run_s=1 peak_mb=200 cpu_s=3", "cpus": 0.1, "instances": 2, "gang": {}}
+        world.request("POST", "/submissions", {"job": job, "job_name": "measured"})
+        world.run_for(3)
     return world
 
 

@@ -52,7 +52,10 @@ def test_stored_services_get_service_ports_and_at_least_format_3(world, stored):
     world.run_for(1)
 
     assert world.app("shop/web")["container"]["portMappings"][0]["servicePort"] == 80
-    assert world.shell.records["jobs/format"] == max("3", stored["records"]["jobs/format"]).encode()
+    assert (
+        world.shell.records["jobs/format"]
+        == max("3", stored["records"]["jobs/format"], key=int).encode()
+    )
 
 
 def test_stored_jobs_resume_with_their_secrets_and_progress(world):

@@ -11,7 +11,7 @@ import click
 
 from frameworks.jobs.cli import diffs
 from frameworks.jobs.protocol import Json
-from mesos_py.base.human_units import format_duration
+from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
 from mesos_py.errors import shortened
@@ -174,11 +174,22 @@ _TASKS: Final = (
     column("task_id", "TASK"),
     column("message"),
 )
+USAGE: Final = (
+    Column(
+        "PEAK MEM", lambda row: format_size(n) if (n := row.get("peak_memory")) else "", right=True
+    ),
+    Column(
+        "CPU TIME",
+        lambda row: "" if (n := row.get("cpu_time")) is None else format_duration(n),
+        right=True,
+    ),
+)
 _ENDED: Final = (
     _INDEX,
     _VERSION,
     *map(column, ("state", "host")),
     column("exit_code", "EXIT", right=True),
+    *USAGE,
     age_column("AGO", "end_time"),
     column("task_id", "TASK"),
     column("message"),

@@ -10,7 +10,14 @@ from frameworks.jobs.client.cluster import Agent, ClusterCalls, Role
 from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
 from frameworks.jobs.client.jobs import JobCalls
 from frameworks.jobs.client.output import OutputCalls
-from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
+from frameworks.jobs.client.submission_types import (
+    Dependency,
+    Listing,
+    Receipt,
+    Record,
+    Submission,
+    Usage,
+)
 
 
 class JobClient(JobCalls, OutputCalls, ClusterCalls):
@@ -44,4 +51,5 @@ __all__ = [
     "Submission",
     "Task",
     "Update",
+    "Usage",
 ]

@@ -49,6 +49,9 @@ class Task:
     ports: Mapping[str, int] = field(default_factory=dict)
     end_time: float | None = None
     exit_code: int | None = None
+    peak_memory: int | None = None
+    cpu_time: float | None = None
+    system_cpu_time: float | None = None
 
 
 @dataclass

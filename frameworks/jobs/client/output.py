@@ -1,16 +1,52 @@
-"""The client's calls that read the files of tasks."""
+"""The client's calls that read the files and the usage of tasks."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
+from frameworks.jobs.client.submission_types import Usage
 from frameworks.jobs.client.submissions import SubmissionCalls
 from frameworks.jobs.protocol import job_path
 from mesos_py.errors import Conflict, NotFound
 
 
 class OutputCalls(SubmissionCalls):
-    """The part of `JobClient` that reads output."""
+    """The part of `JobClient` that reads output and usage."""
+
+    def usage(self, number: int) -> dict[int, Usage]:
+        """Measure the running indices of a submission, and return their usage by index.
+
+        An index is left out if an agent of its tasks does not answer or is older than 0.5.0.
+        """
+        from frameworks.jobs.cli import log_tasks
+
+        submission = self.submission(number, records=False)
+        if submission.end_time is not None:
+            return {}
+        tasks = log_tasks.status_of(self, submission)["tasks"]
+        agents = {task["agent_id"] for task in tasks}
+        only = agents.pop() if len(agents) == 1 else None
+        measured = {
+            container.executor_id.value: container.total_usage
+            for framework_id in {task["framework_id"] for task in tasks}
+            for agent in self._repeat(partial(self._operator.usage, framework_id, only)).agents
+            for container in agent.containers
+            if container.HasField("total_usage")
+        }
+        members: dict[int, list[str]] = {}
+        for task in tasks:
+            if task["run"] == log_tasks.SUBMITTED_RUN:
+                members.setdefault(task["index"] // submission.members, []).append(task["task_id"])
+        return {
+            index: Usage(
+                max(measured[each].peak_memory_bytes for each in ids) or None,
+                sum(measured[each].user_seconds + measured[each].system_seconds for each in ids),
+                sum(measured[each].system_seconds for each in ids),
+            )
+            for index, ids in members.items()
+            if all(each in measured for each in ids)
+        }
 
     def output(self, job: int | str, index: int | None = None, *, file: str = "stdout") -> str:
         """Return what `read_output` yields, decoded as UTF-8 with invalid bytes replaced."""

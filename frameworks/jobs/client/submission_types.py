@@ -32,6 +32,20 @@ class Receipt(NamedTuple):
         return [each for each in self.warnings if field_of(each) != field]
 
 
+class Usage(NamedTuple):
+    """What a running index has used so far.
+
+    Attributes:
+        peak_memory: The highest resident memory in bytes. For a gang, that of its largest member.
+        cpu_time: The user and system CPU seconds of all members.
+        system_cpu_time: The part of `cpu_time` that was spent in the kernel.
+    """
+
+    peak_memory: int | None
+    cpu_time: float
+    system_cpu_time: float
+
+
 @dataclass(slots=True)
 class Record:
     """The state or result of one index of a submission."""
@@ -51,6 +65,10 @@ class Record:
     cancelling: bool | None = None
     # The time limit of a running index, if the limit has been extended.
     timeout: float | None = None
+    # What an ended index used, as in `Usage`, or None if that is unknown.
+    peak_memory: int | None = None
+    cpu_time: float | None = None
+    system_cpu_time: float | None = None
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # An earlier release pickled fewer fields.

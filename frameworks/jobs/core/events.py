@@ -217,6 +217,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     elif not attempt.stopping:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
     results.record(s, job, attempt, status)
+    results.record_usage(s, job, attempt, reported)
     if job.type != BATCH:
         vacancies.keep_place(s, job, attempt)
 

@@ -11,6 +11,7 @@ from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Exit, Progress
 from agent.templates.rendering import render_all
+from mesos_py.base.consumption import Consumption
 from mesos_py.model import templates
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources import Resources
@@ -33,10 +34,12 @@ class Program:
     code: float = 0
     healthy_s: float = 0.0
     stop_s: float = 0.1
+    peak_mb: float = 0
+    cpu_s: float = 0
 
     @classmethod
     def parse(cls, command):
-        pairs = re.findall(r"\b(\w+_s|code)=(\S+)", command)
+        pairs = re.findall(r"\b(\w+_s|code|peak_mb)=(\S+)", command)
         return cls(**{name: float(value) for name, value in pairs})
 
 
@@ -309,7 +312,9 @@ class Host:
     def end(self, process, wait_status):
         process.wait_status = wait_status
         self._remove(process, Exit(wait_status).text("has"))
-        self._input(self._core.on_container_ended, process.spec.container_id, Exit(wait_status))
+        used = Consumption(int(process.program.peak_mb * 2**20), process.program.cpu_s)
+        exit = Exit(wait_status, used=used)
+        self._input(self._core.on_container_ended, process.spec.container_id, exit)
 
     def _remove(self, process, how):
         self.cluster.log(f"{process} {how}")

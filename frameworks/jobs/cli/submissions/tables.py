@@ -63,6 +63,7 @@ _RECORDS: Final = (
     Column("EXIT", _exit, right=True),
     Column("HOSTS", lambda row: shortened(",".join(row["hosts"]), 60)),
     Column("DURATION", _duration, right=True),
+    *display.USAGE,
     column("restarts", right=True),
     column("message"),
 )

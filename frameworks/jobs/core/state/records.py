@@ -360,6 +360,8 @@ class Run:
     selection: str | None = field(default=None, metadata=FORMAT_5)
     unlisted: str = field(default="", metadata=FORMAT_5)
     cancelled: str = field(default="", metadata=FORMAT_5)
+    # For a submitted gang: the `Result.usage` of the members that have ended since its last start.
+    usage: Sequence[float] = field(default=(), metadata={"format": 10})
     submission: Submission | None = field(default=None, init=False)
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from frameworks.jobs.core.state.records import Attempt, Job, Run
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Result
@@ -33,6 +35,37 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         _store(s, job, attempt, status, state, _cause_of(status))
 
 
+def record_usage(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Add an attempt's usage to the job's last ended task and to the result from `record`."""
+    if not status.HasField("total_usage"):
+        return
+    used = status.total_usage
+    usage = [used.peak_memory_bytes, round(used.user_seconds, 3), round(used.system_seconds, 3)]
+    job.ended[-1] |= usage_view(usage)
+    s.save(job)
+    if (run := job.runs.get(attempt.run)) is None or run.submission is None:
+        return
+    index = attempt.index
+    if job.version_of(attempt).spec.task.gang:
+        # Members end both before and after the member that decides the gang's result.
+        peak, user_s, system_s = run.usage or (0, 0, 0)
+        usage = [max(peak, usage[0]), round(user_s + usage[1], 3), round(system_s + usage[2], 3)]
+        run.usage, index = usage, 0
+        s.save(job, run)
+    if (result := run.submission.results.get(index)) is not None:
+        result.usage = usage
+        s.ledger.save(run.submission, index)
+
+
+def usage_view(usage: Sequence[float]) -> dict[str, float]:
+    """Return the API fields for a `Result.usage`, without the unknown ones."""
+    if not usage:
+        return {}
+    peak, user_s, system_s = usage
+    times = {"cpu_time": round(user_s + system_s, 3), "system_cpu_time": system_s}
+    return times | {"peak_memory": peak} if peak else times
+
+
 def retract(s: State, run: Run, index: int) -> None:
     """Undo the record of a lost attempt that has returned, so that it counts as no restart."""
     if run.submission is not None and (result := run.submission.results.pop(index, None)):
@@ -62,6 +95,7 @@ def _store(
         cause = attempt.note_cause or cause
     task = attempt.task_id.removeprefix(job.task_prefix)
     result = Result(task, attempt.host, attempt.start_s, round(s.now.wall_s, 3), state, cause)
+    result.usage = run.usage
     result.restarts = run.restarts if is_gang else run.submission.restarts(index)
     if state != "succeeded":
         result.exit_code = ended.exit_code if ended.HasField("exit_code") else None

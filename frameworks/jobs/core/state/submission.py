@@ -36,6 +36,8 @@ class Result:
     # The number of earlier attempts that ran.
     restarts: int = 0
     message: str = ""
+    # The peak memory in bytes, and the user and system CPU seconds. Empty if unknown.
+    usage: Sequence[float] = field(default=(), metadata={"format": 10})
 
 
 @dataclass(eq=False, slots=True)

@@ -8,6 +8,7 @@ from typing import Final
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
+from frameworks.jobs.core.state.results import usage_view
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import Progress
@@ -153,6 +154,7 @@ def _record(progress: Progress, index: int, wait_cause: str) -> Json:
             "start_time": result.start_s,
             "end_time": result.end_s,
             "message": result.message,
+            **usage_view(result.usage),
         }
     if restarts:
         view["restarts"] = restarts
