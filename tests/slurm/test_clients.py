@@ -95,3 +95,14 @@ def test_psij_passes_its_own_suite(shell):
     cleanup = "[ -e /tmp/t ] || trap 'rm -f /tmp/t' EXIT"
 
     shell.run(f"{cleanup}; PYTHONPATH=$CLIENTS/psij_support {PYTEST} {options} {files}")
+
+
+def test_reportseff_shows_the_memory_efficiency(shell):
+    program = """python -c 'import time; data = bytes([1]) * 2**28; time.sleep(1)'"""
+    job = shell.run(f'sbatch --parsable --wait --mem=1G --wrap "{program}"')
+
+    report = shell.run(f"reportseff --parsable --format State,MemEff,CPUEff {job}")
+
+    state, percent, _ = report.splitlines()[-1].split("|")
+    assert state == "COMPLETED"
+    assert 25 <= float(percent) < 35

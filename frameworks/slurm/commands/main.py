@@ -19,6 +19,8 @@ COMMANDS = (
     "sinfo",
     "sacctmgr",
     "sshare",
+    "sstat",
+    "seff",
 )
 _ISO_TIME_FORMATS = ("", "standard", "%FT%T", "%Y-%m-%dT%H:%M:%S")
 # Slurm's error prefixes for an unreachable controller. JupyterHub keeps a notebook running during

@@ -1,19 +1,26 @@
 """sacctmgr: list the caller's accounts. This implementation is read-only."""
 
 from frameworks.slurm.commands import accounts
-from frameworks.slurm.commands.console import show
+from frameworks.slurm.commands.console import show_table
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
 
 PARSER = Parser("s,associations n,noheader p,parsable P,parsable2 h,help")
-USAGE = "[OPTIONS] list|show user|account|association|cluster [NAME] [format=FIELDS]"
+USAGE = "[OPTIONS] list|show user|account|association|cluster|qos [NAME] [format=FIELDS]"
 _FORMATS = {
     "user": "User,DefaultAccount",
     "account": "Account",
     "association": "Cluster,Account,User,Share",
     "cluster": "Cluster",
+    "qos": "all",
 }
-_CONDITIONS = {"format": "format", "user": "user", "account": "account", "cluster": "clusters"}
+_CONDITIONS = {
+    "format": "format",
+    "user": "user",
+    "account": "account",
+    "cluster": "clusters",
+    "qos": "qos",
+}
 
 
 def run(options: Options, operands: list[str]) -> int:
@@ -24,7 +31,7 @@ def run(options: Options, operands: list[str]) -> int:
         raise SlurmError(f"{' '.join(operands[:2])!r} is not supported by mesos-py (see --help)")
     for word in operands[2:]:
         key, _, value = word.rpartition("=")
-        key = key.lower().removesuffix("s")
+        key = key.lower() if key.lower() == "qos" else key.lower().removesuffix("s")
         if word.lower() == "withassoc":
             options["associations"] = ""
         elif word.lower() != "where":
@@ -33,5 +40,8 @@ def run(options: Options, operands: list[str]) -> int:
             options[name] = value
     shown = "association" if "associations" in options else entity
     options.setdefault("format", _FORMATS[shown])
-    show(accounts.lines(options, only_default=shown in ("user", "cluster")))
+    if entity == "qos":
+        show_table("sacctmgr", accounts.qos_lines(options))
+    else:
+        show_table("sacctmgr", accounts.lines(options, only_default=shown in ("user", "cluster")))
     return 0

@@ -4,13 +4,14 @@ import os
 import time
 
 from frameworks.slurm.commands import cluster
-from frameworks.slurm.commands.console import show
-from frameworks.slurm.core import defaults, partitions
+from frameworks.slurm.commands.console import iterate
+from frameworks.slurm.core import defaults, partitions, tables, values
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
     "p,partition+ n,nodes+ t,states+ M,clusters= o,format= O,Format= S,sort= N,Node l,long "
-    "s,summarize h,noheader a,all e,exact R,list-reasons local"
+    "s,summarize h,noheader a,all e,exact R,list-reasons local d,dead r,responding i,iterate= "
+    "noconvert hide federation"
 )
 USAGE = "[OPTIONS]"
 
@@ -20,6 +21,12 @@ def run(options: Options, operands: list[str]) -> int:
     refuse_operands(operands)
     options = defaults.apply("SINFO", os.environ, options)
     cluster.check_clusters(options)
-    date = [time.ctime()] if "long" in options and "noheader" not in options else []
-    show(date + partitions.lines(cluster.query(cluster.nodes), options))
+    iterate("sinfo", lambda: _table(dict(options)), values.count(options, "iterate"))
     return 0
+
+
+def _table(options: Options) -> tables.Table:
+    table = partitions.lines(cluster.query(cluster.nodes), options)
+    if options.keys() & {"long", "iterate"} and "noheader" not in options:
+        table.insert(0, time.ctime())
+    return table

@@ -6,15 +6,15 @@ import os
 import time
 
 from frameworks.slurm.commands import cluster
-from frameworks.slurm.commands.console import show
-from frameworks.slurm.core import defaults, job_ids, jobs, queue
+from frameworks.slurm.commands.console import iterate
+from frameworks.slurm.core import defaults, job_ids, jobs, queue, tables, values
 from frameworks.slurm.core.errors import UnknownJob
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
     "j,jobs+ u,user,users+ me n,name+ t,state,states+ p,partition,partitions+ A,account,accounts+ "
     "w,nodelist,nodes+ M,clusters= o,format= O,Format= S,sort= l,long h,noheader r,array a,all "
-    "only-job-state local start"
+    "only-job-state local start i,iterate= q,qos+ R,reservation= noconvert hide federation"
 )
 USAGE = "[OPTIONS]"
 
@@ -23,6 +23,11 @@ def run(options: Options, operands: list[str]) -> int:
     """Print the selected jobs."""
     refuse_operands(operands)
     options = defaults.apply("SQUEUE", os.environ, options)
+    iterate("squeue", lambda: _table(dict(options)), values.count(options, "iterate"))
+    return 0
+
+
+def _table(options: Options) -> tables.Table:
     if "start" in options:
         options.setdefault("state", "PENDING")
     ids = job_ids.parse(options["jobs"]) if "jobs" in options else None
@@ -36,6 +41,7 @@ def run(options: Options, operands: list[str]) -> int:
         raise UnknownJob(ids[0].text)
     if any(each.tasks is not None and len(each.tasks) == 1 for each in ids or ()):
         options["array"] = ""
-    date = [time.ctime(listing.time)] if "long" in options and "noheader" not in options else []
-    show(date + queue.lines(jobs.of_listing(listing, ids), options))
-    return 0
+    table = queue.lines(jobs.of_listing(listing, ids), options)
+    if options.keys() & {"long", "iterate"} and "noheader" not in options:
+        table.insert(0, time.ctime(listing.time))
+    return table

@@ -1,23 +1,38 @@
-"""Format jobs for the output of sacct."""
+"""Format jobs for the output of sacct and sstat."""
 
 from __future__ import annotations
 
 from frameworks.jobs.client import Listing
-from frameworks.slurm.core import jobs, tables
+from frameworks.slurm.core import jobs, tables, usage
 from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.job_ids import JobId
 from frameworks.slurm.core.jobs import Job
 from frameworks.slurm.core.options import Options
-from frameworks.slurm.core.queue import tres
+from frameworks.slurm.core.queue import QOS, matching, tres
 from frameworks.slurm.core.tables import Column
 from frameworks.slurm.core.values import duration_text, size_text
 
 _DEFAULT = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode"
 _STOPPED = ("CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL")
-# Usage fields that are accepted but left empty, as Slurm does when it gathers no usage.
-_UNMEASURED = "MaxRSS AveRSS MaxVMSize AveVMSize AveCPU TotalCPU UserCPU SystemCPU"
+_MEMORY_AND_CPU = (
+    "MaxVMSize MaxVMSizeNode MaxVMSizeTask AveVMSize MaxRSS MaxRSSNode MaxRSSTask AveRSS MaxPages "
+    "MaxPagesNode MaxPagesTask AvePages MinCPU MinCPUNode MinCPUTask AveCPU NTasks"
+)
+_FREQUENCY = "AveCPUFreq ReqCPUFreqMin ReqCPUFreqMax ReqCPUFreqGov"
+_ENERGY_AND_DISK = (
+    "ConsumedEnergy MaxDiskRead MaxDiskReadNode MaxDiskReadTask AveDiskRead MaxDiskWrite "
+    "MaxDiskWriteNode MaxDiskWriteTask AveDiskWrite"
+)
+_STATISTICS = ("Ave", "Max", "MaxNode", "MaxTask", "Min", "MinNode", "MinTask", "Tot")
+_IN, _OUT = (" ".join(f"TRESUsage{way}{each}" for each in _STATISTICS) for way in ("In", "Out"))
+SSTAT_FORMAT = f"JobID {_MEMORY_AND_CPU} {_FREQUENCY} {_ENERGY_AND_DISK} {_IN} {_OUT}"
+_LONG = (
+    f"JobID JobIDRaw JobName Partition {_MEMORY_AND_CPU} AllocCPUS Elapsed State ExitCode "
+    f"{_FREQUENCY} ReqMem {_ENERGY_AND_DISK} ReqTRES AllocTRES {_IN} TRESUsageOutMax "
+    "TRESUsageOutMaxNode TRESUsageOutMaxTask TRESUsageOutAve TRESUsageOutTot"
+)
 
 
 def _exit_code(job: Job) -> str:
@@ -48,7 +63,7 @@ def _sizes(unit: str) -> list[Column]:
 _OF_JOBS = (
     Column("User", 9, lambda j: j.submission.user),
     Column("Partition", 10, lambda j: j.partition),
-    Column("QOS", 10, lambda _: "normal"),
+    Column("QOS", 10, lambda _: QOS),
     Column("Reason", 22, lambda j: j.full_reason),
     Column("Timelimit", 10, lambda j: duration_text(j.limit_s)),
     Column("TimelimitRaw", 12, _limit_minutes),
@@ -59,8 +74,10 @@ _OF_JOBS = (
     Column("StdOut", 20, lambda j: j.stream_path(0)),
     Column("StdErr", 20, lambda j: j.stream_path(1)),
     Column("Restarts", 8, lambda j: j.record.restarts),
+    Column("Reservation", 20, lambda j: j.detail("reservation")),
+    Column("AdminComment", 14, lambda _: ""),
 )
-COLUMNS = (
+_COLUMNS = (
     Column("JobID", -12, lambda j: j.id + j.step),
     Column("JobIDRaw", -12, lambda j: f"{j.number}{j.step}"),
     Column("JobName", 10, lambda j: j.step[1:] or j.submission.name),
@@ -75,7 +92,7 @@ COLUMNS = (
     Column("AllocNodes", 10, lambda j: j.submission.members),
     Column("NNodes", 8, lambda j: j.submission.members),
     Column("ReqNodes", 8, lambda j: j.submission.members),
-    Column("NTasks", 8, lambda j: 1 if j.step else ""),
+    Column("NTasks", 8, lambda j: j.submission.members if j.step else ""),
     *_sizes(""),
     Column("Submit", 19, lambda j: date_text(j.submission.submit_time)),
     Column("Start", 19, lambda j: date_text(j.start_s)),
@@ -85,24 +102,45 @@ COLUMNS = (
     Column("CPUTime", 10, lambda j: duration_text(j.elapsed_s * j.cpus)),
     Column("CPUTimeRAW", 10, lambda j: j.elapsed_s * j.cpus),
     *map(_only_for_jobs, _OF_JOBS),
-    *(Column(name, 10, lambda _: "") for name in _UNMEASURED.split()),
+    Column("Suspended", 10, lambda _: "00:00:00"),
 )
 
 
-def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> list[str]:
+def columns(text: str, options: Options) -> list[Column]:
+    """Parse a `--format` of sacct or sstat."""
+    unit = options.get("units", "").upper()
+    is_raw = "noconvert" in options and not unit
+    sized = *_sizes("M" if is_raw else unit), *usage.columns(usage.BYTES if is_raw else unit)
+    known = {each.name: each for each in (*_COLUMNS, *sized)}
+    # The other usage fields are empty without a warning, as when Slurm does not gather them.
+    for name in SSTAT_FORMAT.split():
+        known.setdefault(name, Column(name, max(10, len(name)), lambda _: ""))
+    return tables.columns(text, tuple(known.values()))
+
+
+def truncate(listing: Listing, since: float | None, until: float | None) -> None:
+    """Limit the start and end times of the listed jobs to a period, for `--truncate`."""
+    for record in (each for submission in listing.submissions for each in submission.records):
+        if record.start_time is not None:
+            record.start_time = max(record.start_time, since or 0)
+            if until is not None and until < (record.end_time or listing.time):
+                record.start_time, record.end_time = min(record.start_time, until), until
+
+
+def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> tables.Table:
     """Return the output of sacct."""
-    default = "JobID,State,ExitCode" if "brief" in options else _DEFAULT
-    known = {each.name: each for each in (*COLUMNS, *_sizes(options.get("units", "").upper()))}
-    columns = tables.columns(options.get("format") or default, tuple(known.values()))
+    presets = {"brief": "JobID,State,ExitCode", "long": _LONG, "format": options.get("format", "")}
+    text = " ".join(presets[name] for name in options if name in presets)
+    chosen = columns(text or _DEFAULT, options)
     found = jobs.of_listing(listing, ids and [e for e in ids if e.step in (None, "batch")])
     for job in found:
         # Slurm's sacct never reports COMPLETING, so clients would not recognize that state.
         if job.state == "COMPLETING":
             job.state = "CANCELLED" if jobs.is_cancelling(job.record) else "RUNNING"
-    found = jobs.matching(found, options)
+    found = matching(found, options)
     # Merge the pending elements of an array into one line by default. Keep separate lines if the
     # JobIDRaw column is requested, because that column cannot show a range.
-    if "array" not in options and all(each.name != "JobIDRaw" for each in columns):
+    if "array" not in options and all(each.name != "JobIDRaw" for each in chosen):
         found = jobs.fold(found) if not any(each.tasks for each in ids or ()) else found
     whole = None if ids is None else jobs.numbers((e for e in ids if not e.step), listing)
     rows = []
@@ -112,4 +150,4 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> list[s
         if "allocations" not in options and job.start_s is not None:
             rows.append(step := Job(job.submission, job.record, job.tasks, job.now_s))
             step.state, step.step = job.state, ".batch"
-    return tables.report(columns, rows, options)
+    return tables.report(chosen, rows, options)

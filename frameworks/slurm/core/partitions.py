@@ -7,14 +7,23 @@ from typing import NamedTuple
 
 from frameworks.slurm.core import ranges, tables
 from frameworks.slurm.core.allocation import default_mem_per_cpu
+from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION, Node, Size
 from frameworks.slurm.core.options import Options, items
-from frameworks.slurm.core.tables import Field
+from frameworks.slurm.core.tables import Field, constant
+from frameworks.slurm.core.values import size_text
 
 _CODES = {"idle": "idle", "mixed": "mix", "allocated": "alloc", "down": "down"}
 _CODES |= {"draining": "drng", "drained": "drain"}
 _REASONS = {"down": "Not responding", "drain": "Deactivated"}
+# Nodes never have these states here, but `--states` must accept them.
+_OTHER_STATES = (
+    "comp completing fail failing future futr maint planned power_down powered_down powering_down "
+    "powering_up reboot unk unknown"
+)
+# The attributes that may name the model of an agent's GPUs, in order of preference.
+_MODEL_KEYS = ("gpu_model", "gpu_type", "gpu", "model")
 _NO_NODE = Node("", {}, "n/a", *[Size(0, 0, 0)] * 3)
 
 
@@ -46,8 +55,19 @@ def _features(node: Node) -> str:
     return ",".join(f"{k}:{v}" for k, v in node.attributes.items() if k != "partition") or "(null)"
 
 
+def _gpus(node: Node, size: Size) -> str:
+    named = (node.attributes.get(key, "") for key in _MODEL_KEYS if node.total.gpus)
+    models = [each for each in named if each.lower() not in ("", "true", "yes", "1")]
+    return ":".join(["gpu", *models[:1], str(int(size.gpus))])
+
+
 def _gres(node: Node) -> str:
-    return f"gpu:{int(node.total.gpus)}" if node.total.gpus else "(null)"
+    return _gpus(node, node.total) if node.total.gpus else "(null)"
+
+
+def _tres(cpus: int, size: Size) -> str:
+    gpus = f",gres/gpu={int(size.gpus)}" if size.gpus else ""
+    return f"cpu={cpus},mem={size_text(int(size.mem))}{gpus}" if any(size) else ""
 
 
 def _node_counts(group: _Group) -> str:
@@ -94,9 +114,18 @@ _FIELDS = (
     Field("e", "FreeMem", "FREE_MEM", lambda g: int(g.node.total.mem - g.node.used.mem)),
     Field("", "AllocMem", "ALLOCMEM", lambda g: int(g.node.used.mem)),
     Field("G", "Gres", "GRES", lambda g: _gres(g.node)),
-    Field("", "GresUsed", "GRES_USED", lambda g: f"gpu:{int(g.node.used.gpus)}"),
+    Field("", "GresUsed", "GRES_USED", lambda g: _gpus(g.node, g.node.used)),
     Field("f", "Features", "AVAIL_FEATURES", lambda g: _features(g.node)),
     Field("b", "Features_Act", "ACTIVE_FEATURES", lambda g: _features(g.node)),
+    constant("p", "PriorityTier", "PRIO_TIER", 1),
+    constant("I", "PriorityJobFactor", "PRIO_JOB_FACTOR", 1),
+    constant("w", "Weight", "WEIGHT", 1),
+    constant("s", "Size", "JOB_SIZE", "1-infinite"),
+    constant("r", "Root", "ROOT", "no"),
+    constant("h", "OverSubscribe", "OVERSUBSCRIBE", "NO"),
+    constant("g", "Groups", "GROUPS", "all"),
+    constant("B", "MaxCPUsPerNode", "MAX_CPUS_PER_NODE", "UNLIMITED"),
+    constant("V", "Cluster", "CLUSTER", CLUSTER),
 )
 
 
@@ -125,17 +154,21 @@ def _default_format(nodes: list[Node], options: Options) -> str:
 def _matching(nodes: list[Node], options: Options) -> list[Node]:
     if "list-reasons" in options:
         nodes = [node for node in nodes if node.state != "up"]
+    if "dead" in options:
+        nodes = [node for node in nodes if node.state == "down"]
+    if "responding" in options:
+        nodes = [node for node in nodes if node.state != "down"]
     if "nodes" in options:
         hosts = set(ranges.parse_hosts(options["nodes"]))
         nodes = [node for node in nodes if node.host in hosts]
-    if wanted := set(items(options.get("states", "").lower())):
-        if unknown := wanted - {*_CODES, *_CODES.values(), "all"}:
+    if wanted := set(items(options.get("states", "").lower().replace("no_respond", "down"))):
+        if unknown := wanted - {*_CODES, *_CODES.values(), *_OTHER_STATES.split(), "all"}:
             raise invalid("states", min(unknown), f"must be one of {', '.join(_CODES)}")
         nodes = [n for n in nodes if wanted & {"all", n.state, _state(n), _CODES[_state(n)]}]
     return nodes
 
 
-def lines(nodes: list[Node], options: Options) -> list[str]:
+def lines(nodes: list[Node], options: Options) -> tables.Table:
     """Return the output of sinfo."""
     layout = tables.layout(options, _default_format(nodes, options), _FIELDS)
     shared = [field for field in layout.fields if field not in _SUMS]
@@ -154,8 +187,8 @@ def lines(nodes: list[Node], options: Options) -> list[str]:
                 counted.add((key, id(node)))
                 groups.setdefault(key, _Group(name, [])).nodes.append(node)
     rows = list(groups.values())
-    tables.sort(rows, options.get("sort", "N" if "Node" in options else ""), _FIELDS)
-    return layout.lines(rows, options)
+    keys = tables.sort(rows, options.get("sort", "N" if "Node" in options else ""), _FIELDS)
+    return layout.lines(rows, options, keys)
 
 
 def describe_node(node: Node) -> list[str]:
@@ -169,6 +202,8 @@ def describe_node(node: Node) -> list[str]:
         f"RealMemory={int(node.total.mem)} AllocMem={int(node.used.mem)}",
         f"State={_state(node).upper()}",
         f"Partitions={','.join(node.partitions)}",
+        f"CfgTRES={_tres(int(node.total.cpus), node.total)}",
+        f"AllocTRES={_tres(ceil(node.used.cpus), node.used)}",
     ]
 
 

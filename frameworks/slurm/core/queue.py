@@ -6,13 +6,15 @@ from frameworks.slurm.core import jobs, tables
 from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.jobs import CODES, Job
-from frameworks.slurm.core.options import Options
-from frameworks.slurm.core.tables import Field
-from frameworks.slurm.core.values import duration_text, size_text
+from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.tables import Field, constant
+from frameworks.slurm.core.values import duration_text, is_number, size_text
 
 _DEFAULT = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 _LONG = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
 _START = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %R"
+# The only quality of service.
+QOS = "normal"
 _KINDS = {"success": "afterok", "failure": "afternotok", "any": "afterany"}
 _NULL, _NEVER = "(null)", float("inf")
 
@@ -38,6 +40,14 @@ def tres(job: Job, unit: str = "") -> str:
     return f"cpu={job.cpus},{gpus}mem={size_text(job.amount('mem') * nodes, unit)},node={nodes}"
 
 
+def _nice(job: Job) -> int:
+    return int(text) if is_number((text := job.detail("nice")).removeprefix("-")) else 0
+
+
+def _oversubscribe(job: Job) -> str:
+    return "NO" if "exclusive" in job.submission.details else "OK"
+
+
 def _short(seconds: float | None) -> str:
     return duration_text(seconds, short=True)
 
@@ -51,7 +61,7 @@ FIELDS = (
     Field("u", "UserName", "USER", lambda j: j.submission.user),
     Field("a", "Account", "ACCOUNT", lambda j: j.submission.role),
     Field("P", "Partition", "PARTITION", lambda j: j.partition),
-    Field("q", "QOS", "QOS", lambda _: "normal"),
+    constant("q", "QOS", "QOS", QOS),
     Field("T", "State", "STATE", lambda j: j.state),
     Field("t", "StateCompact", "ST", lambda j: CODES[j.state]),
     Field("r", "Reason", "REASON", lambda j: j.reason),
@@ -94,6 +104,16 @@ FIELDS = (
     Field("k", "Comment", "COMMENT", lambda j: j.detail("comment", _NULL)),
     Field("o", "Command", "COMMAND", lambda j: j.detail("command", _NULL)),
     Field("Z", "WorkDir", "WORK_DIR", lambda j: j.detail("chdir")),
+    Field("y", "Nice", "NICE", _nice),
+    Field("v", "Reservation", "RESERVATION", lambda j: j.detail("reservation", _NULL)),
+    Field("h", "OverSubscribe", "OVER_SUBSCRIBE", _oversubscribe),
+    constant("d", "MinTmpDisk", "MIN_TMP_DISK", 0),
+    constant("w", "WCKey", "WCKEY", _NULL),
+    constant("W", "Licenses", "LICENSES", _NULL),
+    constant("Y", "SchedNodes", "SCHEDNODES", _NULL),
+    constant("z", "SCT", "S:C:T", "*:*:*"),
+    Field("", "Gres", "TRES_PER_NODE", _gres),
+    Field("", "tres", "TRES_ALLOC", tres),
     Field("", "NumTasks", "TASKS", lambda j: j.detail("ntasks", "1")),
     Field("", "cpus-per-task", "CPUS_PER_TASK", lambda j: j.detail("cpus-per-task", "1")),
     Field("", "tres-alloc", "TRES_ALLOC", tres),
@@ -106,19 +126,38 @@ FIELDS = (
 )
 
 
-def lines(found: list[Job], options: Options) -> list[str]:
+def matching(found: list[Job], options: Options) -> list[Job]:
+    """Return the jobs that match the filters of squeue or sacct."""
+    if "reservation" in options:
+        found = [job for job in found if job.detail("reservation") == options["reservation"]]
+    return jobs.matching(found if QOS in items(options.get("qos", QOS).lower()) else [], options)
+
+
+def lines(found: list[Job], options: Options) -> tables.Table:
     """Return the output of squeue."""
     default = _START if "start" in options else _LONG if "long" in options else _DEFAULT
-    layout = tables.layout(options, default, FIELDS)
-    rows = jobs.matching(found, options)
+    fields = {field.name: field for field in FIELDS}
+    if "noconvert" in options:
+        fields["MinMemory"] = fields["MinMemory"]._replace(value=lambda j: f"{j.amount('mem')}M")
+        for name in ("tres", "tres-alloc"):
+            fields[name] = fields[name]._replace(value=lambda j: tres(j, "M"))
+    layout = tables.layout(options, default, tuple(fields.values()))
+    rows = matching(found, options)
     if "array" not in options:
         rows = jobs.fold(rows)
-    tables.sort(rows, options.get("sort", "P,t"), FIELDS)
-    return layout.lines(rows, options)
+    keys = tables.sort(rows, options.get("sort", "P,t"), FIELDS)
+    return layout.lines(rows, options, keys)
 
 
-def describe(job: Job, uid: int | None) -> list[str]:
-    """Return the lines of `scontrol show job`."""
+def _allocation(job: Job) -> list[str]:
+    gpus, hosts = job.amount("gpus"), items(job.hosts)
+    each, total = (f"gpu:{gpus}", f"gpu:{gpus * len(hosts)}") if gpus else ("", _NULL)
+    nodes = [f"  Nodes={host} Mem={job.amount('mem')} GRES={each}" for host in hosts]
+    return [f"JOB_GRES={total}", *nodes] if hosts else []
+
+
+def describe(job: Job, uid: int | None, *, details: bool = False) -> list[str]:
+    """Return the lines of `scontrol show job`. `details` is its option `-d`."""
     submission, (code, signal) = job.submission, job.exit_status
     array = f"ArrayJobId={submission.number} ArrayTaskId={job.task_text} " if job.tasks else ""
     optional = {
@@ -147,9 +186,10 @@ def describe(job: Job, uid: int | None) -> list[str]:
         f"NumNodes={submission.members} NumCPUs={job.cpus} NumTasks={job.detail('ntasks', '1')} "
         f"CPUs/Task={job.detail('cpus-per-task', '1')}",
         f"TRES={tres(job)}",
+        *(_allocation(job) if details else ()),
         f"MinCPUsNode={job.amount('cpus')} MinMemoryNode={size_text(job.amount('mem'))}",
         f"Features={job.detail('constraint', _NULL)}",
-        f"OverSubscribe={'NO' if 'exclusive' in submission.details else 'OK'}",
+        f"OverSubscribe={_oversubscribe(job)}",
         f"Command={job.detail('command', _NULL)}",
         f"WorkDir={job.detail('chdir', _NULL)}",
         *(f"{key}={value}" for key, value in optional.items() if value),

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.options import Options, items
 
 _DEFAULT_WIDTH = 20
@@ -22,18 +22,27 @@ class Field(NamedTuple):
     order: Callable[[Any], Any] | None = None
 
 
+class Table(list[str]):
+    """The lines of a listing. `unknown` names the requested fields that mesos-py does not have."""
+
+    def __init__(self, lines: Iterable[str], fields: Iterable[Field | Column]) -> None:
+        super().__init__(lines)
+        self.unknown = list(dict.fromkeys(each.name for each in fields if each.value is _unknown))
+
+
 class Layout(NamedTuple):
     """The fields of a table, and a printf-style template that formats their values as one line."""
 
     fields: list[Field]
     template: str
 
-    def lines(self, rows: Sequence[object], options: Options) -> list[str]:
+    def lines(self, rows: Sequence[object], options: Options, sort_keys: list[Field]) -> Table:
         """Return the table's lines: the header, unless `--noheader` is set, and then the rows."""
         titles = [] if "noheader" in options else [tuple(field.title for field in self.fields)]
         cells = zip(*(map(field.value, rows) for field in self.fields), strict=True)
         body = cells if self.fields else [()] * len(rows)
-        return [_one_line(self.template % each) for each in (*titles, *body)]
+        lines = (_one_line(self.template % each) for each in (*titles, *body))
+        return Table(lines, self.fields + sort_keys)
 
 
 def _one_line(text: str) -> str:
@@ -41,15 +50,14 @@ def _one_line(text: str) -> str:
     return text if text.isprintable() else " ".join(text.splitlines())
 
 
-def _unsupported(name: str, known: Sequence[str]) -> SlurmError:
-    return SlurmError(f"field {name!r} is not supported by mesos-py; use {' '.join(known)}")
+def _unknown(_row: object) -> str:
+    """Return the value of a field that mesos-py does not have."""
+    return ""
 
 
 def _by_letter(letter: str, fields: Sequence[Field]) -> Field:
-    for field in fields:
-        if letter and field.letter == letter:
-            return field
-    raise _unsupported(f"%{letter}", [f"%{each.letter}" for each in fields if each.letter])
+    found = (field for field in fields if letter and field.letter == letter)
+    return next(found, Field(letter, f"%{letter}", "", _unknown))
 
 
 def _cell(right: str, width: str) -> str:
@@ -66,6 +74,10 @@ def layout(options: Options, default: str, fields: Sequence[Field]) -> Layout:
     def replace(match: re.Match[str]) -> str:
         if match[3] == "%":
             return "%%"
+        if match[3] == "all":
+            lettered = [field for field in fields if field.letter]
+            chosen.extend(sorted(lettered, key=lambda field: field.letter.swapcase()))
+            return "|".join(["%s"] * len(lettered))
         chosen.append(_by_letter(match[3], fields))
         return _cell(match[1], match[2])
 
@@ -78,9 +90,7 @@ def _named_layout(text: str, fields: Sequence[Field]) -> Layout:
     chosen, template = [], ""
     for entry in filter(None, text.split(",")):
         name, has_size, size = entry.partition(":")
-        if (field := known.get(name.strip().lower())) is None:
-            raise _unsupported(name, [each.name for each in known.values()])
-        chosen.append(field)
+        chosen.append(known.get(name.strip().lower()) or Field("", name, name.upper(), _unknown))
         if has_size and (match := re.match(r"(\.?)([0-9]{0,5})(.*)", size)):
             template += _cell(match[1], match[2]) + match[3].replace("%", "%%")
         else:
@@ -90,15 +100,22 @@ def _named_layout(text: str, fields: Sequence[Field]) -> Layout:
     return Layout(chosen, template)
 
 
-def sort(rows: list[Any], text: str, fields: Sequence[Field]) -> None:
-    """Sort rows in place by field letters such as `P,-i`, where `-` means descending."""
+def constant(letter: str, name: str, title: str, value: object) -> Field:
+    """Return a field that has the same value in every row."""
+    return Field(letter, name, title, lambda _: value)
+
+
+def sort(rows: list[Any], text: str, fields: Sequence[Field]) -> list[Field]:
+    """Sort rows in place by field letters such as `P,-i`, and return those fields."""
+    keys = []
     for sign, letter in reversed(re.findall(r"([+-]?)([^,])", text)):
-        field = _by_letter(letter, fields)
+        keys.append(field := _by_letter(letter, fields))
         rows.sort(key=field.order or field.value, reverse=sign == "-")
+    return keys
 
 
 class Column(NamedTuple):
-    """A field of sacct, sacctmgr or sshare. A negative width aligns it to the left."""
+    """A field of sacct, sstat, sacctmgr or sshare. A negative width aligns it to the left."""
 
     name: str
     width: int
@@ -112,25 +129,26 @@ def columns(text: str, known: Sequence[Column]) -> list[Column]:
         name, has_width, width = entry.lower().partition("%")
         found = [each for each in known if name in (each.name.lower(), "all")]
         found = found or [each for each in known if each.name.lower().startswith(name)][:1]
-        if not name or not found or (has_width and not re.fullmatch(r"[+-]?[0-9]{1,5}", width)):
-            raise _unsupported(entry, [each.name for each in known])
+        if not name or (has_width and not re.fullmatch(r"[+-]?[0-9]{1,5}", width)):
+            raise invalid("format", entry, "must be NAME or NAME%WIDTH")
+        found = found or [Column(entry.partition("%")[0], 10, _unknown)]
         chosen += [each._replace(width=int(width or each.width)) for each in found]
     return chosen
 
 
-def report(chosen: list[Column], rows: Sequence[object], options: Options) -> list[str]:
+def report(chosen: list[Column], rows: Sequence[object], options: Options) -> Table:
     """Return a table's lines, aligned by default, or delimited with --parsable or --parsable2."""
     header = [] if "noheader" in options else [[each.name for each in chosen]]
     body = [[_one_line(str(each.value(row))) for each in chosen] for row in rows]
     if "parsable" in options or "parsable2" in options:
         delimiter = options.get("delimiter", "|")
         end = "" if "parsable2" in options else delimiter
-        return [delimiter.join(cells) + end for cells in header + body]
+        return Table([delimiter.join(cells) + end for cells in header + body], chosen)
     widths = [each.width for each in chosen]
     if header:
         titles = [each.name[: abs(each.width) or None] for each in chosen]
         header = [titles, ["-" * abs(width) for width in widths]]
-    return ["".join(map(_fit, cells, widths)) for cells in header + body]
+    return Table(["".join(map(_fit, cells, widths)) for cells in header + body], chosen)
 
 
 def _fit(text: str, width: int) -> str:

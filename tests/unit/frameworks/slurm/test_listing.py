@@ -45,6 +45,11 @@ def output(command, line, submissions=ALL):
         (squeue, "-j 2_10000 -o '%.4T %3B %M %%'", ["STAT EXE TIME %", "RUNN b   1:30 %"]),
         (squeue, "-h -p gpu -w b -u ann -A lab -O 'JobID:.3|,Name:'", ["  2|x"]),
         (squeue, "-h -u bob", []),
+        (squeue, "-h -q long", []),
+        (squeue, "-h -R course", []),
+        (squeue, "-h -j1 -q normal -o %y|%v", ["0|(null)"]),
+        (sacct, "-n -q long", []),
+        (sacct, "-XnP -j1 -b -o user", ["1|FAILED|3:0|ann"]),
         (sacct, "-P -j1 -o jobid,exit,elapsed -n", ["1|3:0|00:01:05", "1.batch|3:0|00:01:05"]),
         (sacct, "-X --name f -o jobid%-3,state%4", ["Job Stat ", "--- ---- ", "1   FAI+ "]),
         (sacct, "-XnP --job 2 --format=JobIdRaw", ["2", "3", "4", "5"]),
@@ -68,9 +73,9 @@ def test_every_field_can_be_printed_and_sorted():
 
 @pytest.mark.parametrize(
     ("command", "line", "named"),
-    [(squeue, "-o %y", "%y"), (squeue, "-t done", "done"), (sacct, "-o Energy", "Energy")],
+    [(squeue, "-t done", "done"), (sacct, "-o State%x", "State%x")],
 )
-def test_unknown_field_or_state_is_refused_by_name(command, line, named):
+def test_bad_width_or_state_is_refused_by_name(command, line, named):
     with pytest.raises(SlurmError, match=named):
         output(command, line)
 
@@ -107,6 +112,9 @@ def test_odd_submission_of_another_client_takes_one_line():
         ("-o %P", ["PARTITION", "all*", "gpu"]),
         ("-hR", ["Not responding       down   b"]),
         ("-hR -n a", []),
+        ("-hdo %N|%p", ["b|1"]),
+        ("-hro %N", ["a"]),
+        ("-hN -t maint,no_respond -o %N", ["b"]),
         ("-ho %C|%F", ["1/3/4/8|1/0/1/2"]),
         ("-hN -t mix -o %N|%R|%G", ["a|all|gpu:1", "a|gpu|gpu:1"]),
     ],
@@ -150,3 +158,59 @@ def test_sacct_prints_memory_in_the_chosen_unit(unit, size):
 def test_squeue_start_gives_no_estimate():
     header, row = output(squeue, "--start", [submission(1, Record(0, "pending"))])
     assert dict(zip(header.split(), row.split(), strict=True))["START_TIME"] == "N/A"
+
+
+@pytest.mark.parametrize(
+    ("command", "line", "row", "unknown"),
+    [
+        (squeue, "-ho %i|%X|%X -S J", "1||", ["%X", "%J"]),
+        (squeue, "-hO Odd:2|,JobID:", "  |1", ["Odd"]),
+        (sacct, "-XnPo Energy,AdminComment,JobID", "||1", ["Energy"]),
+    ],
+)
+def test_unknown_field_is_empty_and_named_once(command, line, row, unknown):
+    table = output(command, f"-j 1 {line}")
+    assert (table, table.unknown) == ([row], unknown)
+
+
+@pytest.mark.parametrize(("command", "line"), [(squeue, "-o %all"), (sacct, "-XlP")])
+def test_long_listing_has_only_known_fields(command, line):
+    header, row = table = output(command, f"-j 1 {line}")
+    assert dict(zip(header.upper().split("|"), row.split("|"), strict=True))["STATE"] == "FAILED"
+    assert table.unknown == []
+
+
+@pytest.mark.parametrize(
+    ("option", "size"), [("", "205292K"), ("--units=M", "200.48M"), ("--noconvert", "210219008")]
+)
+def test_sacct_prints_usage_in_the_formats_of_slurm(option, size):
+    used = {"peak_memory": 210219008, "cpu_time": 61.73, "system_cpu_time": 0.346}
+    job = submission(1, Record(0, "succeeded", start_time=5, end_time=70, **used))
+    assert output(sacct, f"-nP {option} -o MaxRSS,TotalCPU,UserCPU,TRESUsageInTot", [job]) == [
+        "|01:01.730|01:01.384|",
+        f"{size}|01:01.730|01:01.384|cpu=00:01:01,mem={size}",
+    ]
+
+
+def test_sacct_leaves_unknown_usage_empty():
+    assert output(sacct, "-nP -j 1 -o MaxRSS,TotalCPU,AveCPU,TRESUsageInTot") == ["|||"] * 2
+
+
+def test_truncated_job_has_the_elapsed_time_within_the_period():
+    job = submission(1, Record(0, "running", start_time=5))
+    accounting.truncate(Listing([job], "", 100), 20, 50)
+    assert output(sacct, "-XnPo ElapsedRaw", [job]) == ["30"]
+
+
+def test_node_shows_its_gpu_model_and_allocated_resources():
+    size = Size(4, 2000, 2)
+    node = Node("a", {"gpu": "true", "model": "a100"}, "up", size, Size(1, 1024, 1), size)
+    expected = {"Gres=gpu:a100:2", "AllocTRES=cpu=1,mem=1G,gres/gpu=1"}
+    assert expected <= set(partitions.describe_node(node))
+
+
+def test_job_details_list_the_gpus_of_each_node():
+    gang = submission(1, Record(0, "running", hosts=["a", "b"]))
+    gang.resources = {"mem": 64, "gpus": 2}
+    lines = queue.describe(jobs.of_listing(Listing([gang], "", 0))[0], 0, details=True)
+    assert {"JOB_GRES=gpu:4", "  Nodes=b Mem=64 GRES=gpu:2"} <= set(lines)
