@@ -6,10 +6,11 @@ with JobClient() as client:
 ```
 """
 
-from frameworks.jobs.client.cluster import Agent, ClusterCalls, Role
+from frameworks.jobs.client.cluster import Agent, ClusterCalls, Reservation, Role, TimeLimits
 from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
 from frameworks.jobs.client.jobs import JobCalls
 from frameworks.jobs.client.output import OutputCalls
+from frameworks.jobs.client.sessions import SessionCalls
 from frameworks.jobs.client.submission_types import (
     Dependency,
     Listing,
@@ -20,7 +21,7 @@ from frameworks.jobs.client.submission_types import (
 )
 
 
-class JobClient(JobCalls, OutputCalls, ClusterCalls):
+class JobClient(JobCalls, OutputCalls, ClusterCalls, SessionCalls):
     """A client that follows the leading master. Not thread-safe; use it as a context manager.
 
     Calls raise the classes of `mesos_py.errors`, such as Unavailable if no leader answers in time.
@@ -46,10 +47,12 @@ __all__ = [
     "Outcome",
     "Receipt",
     "Record",
+    "Reservation",
     "Role",
     "Run",
     "Submission",
     "Task",
+    "TimeLimits",
     "Update",
     "Usage",
 ]

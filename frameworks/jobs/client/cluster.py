@@ -1,4 +1,4 @@
-"""The client's view of the agents and roles."""
+"""The client's view of the agents, roles and calendar."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
-from mesos_py.errors import InvalidValue
+from frameworks.jobs.client.submissions import lacks_submissions
+from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.operator import MAX_FILTER_IDS
 from mesos_py.v1 import operator_pb2 as op
@@ -63,6 +64,26 @@ class Role:
     past_usage_by_user: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
 
 
+@dataclass
+class TimeLimits:
+    """The default and the longest time limit in a role, in seconds, or None for no limit."""
+
+    default: float | None = None
+    maximum: float | None = None
+
+
+@dataclass
+class Reservation:
+    """An advance reservation for a role and its descendants. Times are Unix times."""
+
+    name: str
+    role: str
+    active: bool
+    start_time: float
+    end_time: float
+    hosts: list[str]
+
+
 class ClusterCalls(Connection):
     """The part of `JobClient` that describes where jobs can run."""
 
@@ -107,6 +128,36 @@ class ClusterCalls(Connection):
                 past_usage_by_user={user.name: _amounts(user.resources) for user in past.users},
             )
         return list(found.values())
+
+    def time_limits(self, role: str | None = None) -> TimeLimits:
+        """Return the own or inherited time limits of a role, by default of the caller's role."""
+        query = {"role": role or self.identity.defaults.role or "*"}
+        try:
+            return TimeLimits(**self.request("GET", "/submissions/limits", query))
+        except (NotFound, InvalidValue) as error:
+            if not lacks_submissions(error):
+                raise
+        return TimeLimits()  # Roles have no time limits in release 0.4.0.
+
+    def reservations(self) -> list[Reservation]:
+        """Return the advance reservations that the caller may see, ordered by start."""
+        return [
+            Reservation(
+                name=each.name,
+                role=each.role,
+                active=status.active,
+                start_time=each.start.nanoseconds / 1e9,
+                end_time=each.end.nanoseconds / 1e9,
+                hosts=sorted({place.hostname for place in each.placements} or each.hosts),
+            )
+            for status in self._repeat(self._operator.advance_reservations)
+            for each in [status.reservation]
+        ]
+
+    def expected_starts(self) -> dict[int, float]:
+        """Return the start times that `mesos-py queue` expects, by submission number."""
+        entries = self._repeat(self._operator.queue).entries
+        return {each.number: each.start_time for each in entries if each.number and each.start_time}
 
     def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[types_pb2.Resource]]:
         """Return the resources that system jobs hold, by agent ID.

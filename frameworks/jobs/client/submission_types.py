@@ -99,6 +99,7 @@ class Submission:
     counts: Mapping[State, int] = field(default_factory=dict)
     # The Unix time before which no index starts.
     start_at: float | None = None
+    nice: int = 0
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # An earlier release pickled fewer fields.

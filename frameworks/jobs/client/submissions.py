@@ -49,6 +49,10 @@ class SubmissionCalls(DefinitionCalls):
         hold: bool = False,
         start_at: float | None = None,
         front: bool = False,
+        nice: int = 0,
+        name_limit: int = 0,
+        name_limit_from: int = 0,
+        dry_run: bool = False,
     ) -> Receipt:
         """Queue a one-off batch job, and send the local files and secrets that it names.
 
@@ -64,13 +68,19 @@ class SubmissionCalls(DefinitionCalls):
             hold: Start nothing until `release` is called.
             start_at: Start nothing before this Unix time.
             front: Go before the owner's other waiting work of equal priority.
+            nice: Go after the owner's waiting work of equal priority that has a lower value.
+            name_limit: Wait until fewer than this many of the owner's earlier submissions with the
+                same name are active.
+            name_limit_from: The lowest number that counts towards `name_limit`.
+            dry_run: Only check the request. The receipt has the number 0.
         """
         request = request_of(job, secret_env, secret_files, is_submission=True)
         body = request.body
         body["after"] = [asdict(_dependency(each)) for each in after]
         body |= {"details": dict(details or {}), "credential": credential}
         # Omit the defaults, because a master of release 0.4.0 refuses these fields.
-        controls = {"hold": hold, "start_at": start_at, "front": front}
+        controls = {"hold": hold, "start_at": start_at, "front": front, "nice": nice}
+        controls |= {"name_limit": name_limit, "name_limit_from": name_limit_from}
         body |= {key: value for key, value in controls.items() if value}
         if request_id is not None:
             body["request_id"] = request_id
@@ -86,8 +96,8 @@ class SubmissionCalls(DefinitionCalls):
             if credential:
                 env = fields.table("env", body["job"].get("env", {}))
                 body["job"]["env"] = env | self._task_variables
-            reply = self._send(post, request)
-        return Receipt(reply["number"], reply["job"], _warnings(reply))
+            reply = self._send(post, request, dry_run=dry_run)
+        return Receipt(reply.get("number", 0), reply.get("job", ""), _warnings(reply))
 
     @cached_property
     def _task_variables(self) -> dict[str, str]:
@@ -253,6 +263,22 @@ class SubmissionCalls(DefinitionCalls):
         """Put a submission's waiting indices first in its owner's queue. Return their count."""
         return self._act(number, "front", None)
 
+    def update_submission(
+        self,
+        number: int,
+        *,
+        name: str | None = None,
+        nice: int | None = None,
+        after: Iterable[Dependency | Receipt | int] | None = None,
+        job: Mapping[str, object] | None = None,
+    ) -> None:
+        """Replace values that `submit` has set.
+
+        `job` may have `timeout`, `timeout_notice` and `parallel`. Running tasks keep their limits.
+        """
+        needed = None if after is None else [asdict(_dependency(each)) for each in after]
+        self._act(number, "update", None, name=name, nice=nice, after=needed, job=job or None)
+
     def extend(
         self, number: int, seconds: float, *, index: int | None = None, force: bool = False
     ) -> int:
@@ -309,7 +335,7 @@ class SubmissionCalls(DefinitionCalls):
         except (NotFound, InvalidValue) as error:
             if lacks_submissions(error):
                 text = "this master is too old for submissions; upgrade it to 0.4.0 or later"
-                if path.endswith((":hold", ":release", ":defer", ":front")):
+                if path.endswith((":hold", ":release", ":defer", ":front", ":update")):
                     text = "this master is too old for queue controls; upgrade it to 0.5.0 or later"
                 raise UnsupportedProtocol(text) from None
             raise

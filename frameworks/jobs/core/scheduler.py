@@ -237,6 +237,7 @@ class JobScheduler:
             inputs.publish(s, job)
             inputs.supply(s, job)
             conditions.withhold(s, job)
+            conditions.wait_for_namesakes(s, job)
             holds.withhold(s, job)
             admission.withhold(s, job)
             claims.place(s, job)

@@ -46,6 +46,8 @@ REVIEW_S: Final = 5.0
 # scan. The delay keeps such scans from taking most of the scheduler's time on a large cluster.
 PAUSE_PER_ITEM_S: Final = 2e-5
 _ITEMS_PER_WANT: Final = 20
+# One step of `nice` outweighs this much waiting.
+_NICE_S: Final = 10**7
 _MAX_KINDS: Final = 20
 _ANY_SLOT: Final = Slot(0)
 _MAX_REPORTED: Final = 50
@@ -76,7 +78,8 @@ def _queued_s(job: Job) -> float | None:
     if job.submission is not None and job.submission.front_s:
         return -job.submission.front_s
     runs = [want.run for want in job.wants if want.run] or job.active_runs
-    return (runs[0].queued_s or runs[0].start_s) if runs else None
+    later_s = job.submission.nice * _NICE_S if job.submission else 0
+    return (runs[0].queued_s or runs[0].start_s) + later_s if runs else None
 
 
 def on_commit(s: State, framework: Framework) -> None:

@@ -89,6 +89,11 @@ class Ledger:
         found = self.all[self._numbers[position - 1]] if position else None
         return found if found is not None and number < found.number + found.count else None
 
+    def before(self, number: int, lowest: int) -> Iterator[Submission]:
+        """Yield the submissions below `number` and from `lowest`, newest first."""
+        start, end = (bisect.bisect_left(self._numbers, each) for each in (lowest, number))
+        return (self.all[self._numbers[position]] for position in reversed(range(start, end)))
+
     def made_by(self, owner: str | None, request_id: str) -> Submission | None:
         """Return the submission that the owner created with this request ID, if any."""
         return self._requests.get((owner, request_id))

@@ -86,6 +86,12 @@ class Submission:
     is_held: bool = field(default=False, metadata={"format": 8})
     start_at_s: float = field(default=0.0, metadata={"format": 8})
     front_s: float = field(default=0.0, metadata={"format": 8})
+    # Among the owner's waiting submissions of one priority, a lower value goes first.
+    nice: int = field(default=0, metadata={"format": 10})
+    # The submission waits until fewer than `name_limit` of the owner's earlier submissions with its
+    # name are active. Only those from number `name_limit_from` count. Cleared once that is so.
+    name_limit: int = field(default=0, metadata={"format": 10})
+    name_limit_from: int = field(default=0, metadata={"format": 10})
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)
@@ -99,7 +105,7 @@ class Submission:
 
     def order(self, priority: int, is_interactive: bool) -> tuple[float, ...]:
         """Return the sort key among the owner's waiting submissions."""
-        return -priority, not is_interactive, -self.front_s, self.number
+        return -priority, not is_interactive, -self.front_s, self.nice, self.number
 
     def restarts(self, index: int) -> int:
         """Return how many attempts at an index have run and ended."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final
 
 from frameworks.jobs.core.control import runs
@@ -22,7 +23,7 @@ def withhold(s: State, job: Job) -> None:
     if submission is None or not submission.after:
         return
     if run is None or run.end_s is not None:
-        _stop_waiting(s, job)
+        stop_waiting(s, job)
         return
     unmet = []
     for number, index, outcome in submission.after:
@@ -39,7 +40,7 @@ def withhold(s: State, job: Job) -> None:
             reason = f"needs {_describe(number, index, outcome)}, but {fact}"
             cancelling.cancel_all(s, job, reason, "dependency")
             runs.withhold(job, run, reason)
-            _stop_waiting(s, job)
+            stop_waiting(s, job)
             return
     if unmet:
         others = f", and for {len(unmet) - 1} more" * (len(unmet) > 1)
@@ -50,12 +51,32 @@ def withhold(s: State, job: Job) -> None:
         s.ledger.save(submission)
 
 
+def wait_for_namesakes(s: State, job: Job) -> None:
+    """Hold a submission while `name_limit` of its owner's earlier ones with its name are active."""
+    submission, run = job.submission, job.runs.get(RUN)
+    if submission is None or not submission.name_limit or run is None or run.end_s is not None:
+        return
+    namesakes = (
+        each.number
+        for each in s.ledger.before(submission.number, submission.name_limit_from)
+        if each.end_s is None and each.name == submission.name and each.payer == submission.payer
+    )
+    if len(active := list(islice(namesakes, submission.name_limit))) < submission.name_limit:
+        submission.name_limit = submission.name_limit_from = 0
+        s.ledger.save(submission)
+        return
+    for number in active:
+        s.ledger.waiters.setdefault((number, None), {})[job] = None
+    runs.withhold(job, run, f"waits for submission {active[0]}, which has the same name")
+
+
 def _describe(number: int, index: int | None, outcome: str) -> str:
     part = "" if index is None else f"index {index} of "
     return f"{part}submission {number} to {_VERBS[outcome]}"
 
 
-def _stop_waiting(s: State, job: Job) -> None:
+def stop_waiting(s: State, job: Job) -> None:
+    """Stop waking a job for its dependencies."""
     assert job.submission is not None
     for number, index, _ in job.submission.after:
         s.ledger.waiters.get((number, index), {}).pop(job, None)

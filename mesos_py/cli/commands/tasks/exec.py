@@ -24,7 +24,7 @@ from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable
 
 if TYPE_CHECKING:
     from mesos_py.base.address import Address
-    from mesos_py.cli.commands.tasks.exec_session import Asked, Input
+    from mesos_py.cli.commands.tasks.exec_session import Asked, Input, Write
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerID, Task, TTYInfo
@@ -123,9 +123,6 @@ def execute(
     command: tuple[str, ...],
 ) -> int:
     """Validate the options, run the command in a task and return the exit code."""
-    from mesos_py.cli.commands.tasks.exec_session import Asked
-    from mesos_py.v1.types_pb2 import ContainerID
-
     words = words_of(command)
     if (terminal or interactive) and os.name != "posix":
         raise InvalidValue("-t" if terminal else "-i", True, "is not supported on this platform")
@@ -138,12 +135,28 @@ def execute(
         env=env,
         directory=workdir,
     )
-    found = find_task()
+    stdin = _STDIN if interactive else None
+    return run_session(client, find_task(), result, _write, stdin=stdin, terminal=terminal)
+
+
+def run_session(
+    client: OperatorClient,
+    found: Task,
+    command: CommandInfo,
+    write: Write,
+    *,
+    stdin: int | None,
+    terminal: bool = False,
+) -> int:
+    """Run a command in a task, and return the exit code. Raises MesosPyError."""
+    from mesos_py.cli.commands.tasks.exec_session import Asked
+    from mesos_py.v1.types_pb2 import ContainerID
+
     container_id = ContainerID(value=str(uuid.uuid4()), parent=container_of(found))
     where = address_of(client.agents(agent_ids=[found.agent_id.value]), found)
-    asked = Asked(container_id, result, terminal_now() if terminal else None, joins_task=True)
-    with _raw_stdin(terminal and interactive):
-        status = asyncio.run(_run(client, found, where, asked, _STDIN if interactive else None))
+    asked = Asked(container_id, command, terminal_now() if terminal else None, joins_task=True)
+    with _raw_stdin(terminal and stdin is not None):
+        status = asyncio.run(_run(client, found, where, asked, stdin, write))
     if status is None:
         text = f"the exit status of the command in task {found.task_id.value!r} is unknown"
         raise Unavailable(f"{text}: the task has probably terminated", task_id=found.task_id.value)
@@ -254,7 +267,12 @@ def _raw_stdin(wanted: bool) -> Iterator[None]:
 
 
 async def _run(
-    client: OperatorClient, task: Task, where: Address, asked: Asked, stdin: int | None
+    client: OperatorClient,
+    task: Task,
+    where: Address,
+    asked: Asked,
+    stdin: int | None,
+    write: Write,
 ) -> int | None:
     from mesos_py.cli.commands.tasks.exec_session import Input, talking
     from mesos_py.streams.relay import Detour, Relay, request_for
@@ -263,7 +281,7 @@ async def _run(
     given = Input(stdin, terminal=asked.terminal is not None)
     async with talking(where, client.timeout_s, client.identity, detour) as agent:
         with _forward_resizes(given, asked.terminal is not None):
-            return await agent.run(asked, given, _write)
+            return await agent.run(asked, given, write)
 
 
 @contextlib.contextmanager

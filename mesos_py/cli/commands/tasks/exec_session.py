@@ -39,7 +39,7 @@ _EOF_KEY: Final = b"\x04"
 _MEDIA_TYPE: Final = Media.PROTOBUF
 _REFUSALS: Final[dict[int, type[Refused]]] = {401: Unauthenticated, 403: Forbidden}
 # Output callback: (is_stderr, data).
-Write = Callable[[bool, bytes], None]
+Write = Callable[[bool, bytes], object]
 
 
 @dataclass(frozen=True)

@@ -37,4 +37,7 @@ def handle(
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)
+    if (method, path) == ("GET", "/submissions/limits"):
+        query_of(query, "role")
+        return submitting.time_limits(s, caller, query.get("role", "*"))
     raise NotFound("route", f"{method} /jobs/v1{path}")

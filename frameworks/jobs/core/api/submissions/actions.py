@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, changes, starting
 from frameworks.jobs.core.api.inputs import body_of, number_of
-from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.api.submissions import queries, updating
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.control import attempts, gangs
 from frameworks.jobs.core.state import index_sets
@@ -187,6 +187,15 @@ def _front(call: _Call) -> Json:
     return _control(call, front_s=call.s.now.wall_s)
 
 
+def _update(call: _Call) -> Json:
+    fields.refuse(call.body, ("indices",), "this action applies to a whole submission")
+    submission = call.progress.submission
+    if call.job is None or call.progress.run is None:
+        raise Conflict(f"submission {submission.number} has ended")
+    updating.update(call.s, call.caller, call.job, submission, call.body)
+    return {"count": len(call.in_state("pending", "running"))}
+
+
 # The actions that a task may apply to its own submission.
 FOR_TASKS: Final = ("cancel", "requeue", "signal", "note")
 # Maps each action to its handler and the body fields that the handler accepts.
@@ -199,4 +208,5 @@ ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
     "release": (_release, ()),
     "defer": (_defer, ("start_at",)),
     "front": (_front, ()),
+    "update": (_update, updating.KEYS),
 }

@@ -6,6 +6,7 @@ import json
 import math
 import re
 import zlib
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -23,12 +24,14 @@ from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions import conditions, endings, holds
 from frameworks.jobs.protocol import field_of
+from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.config.types import duration_text
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
 from mesos_py.model.streams import TERMINAL_LIMIT_S
 from mesos_py.model.time_limits import decode_limits
+from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
 DELETE_AFTER: Final = "7d"
@@ -39,6 +42,7 @@ _MAX_STEM: Final = 40
 _KEYS: Final = (
     *("job", "secrets", "defaults", "files_user", "dry_run"),
     *("job_name", "after", "details", "credential", "hold", "start_at", "front"),
+    *("nice", "name_limit", "name_limit_from"),
 )
 
 
@@ -107,8 +111,7 @@ def _read(s: State, owner: str | None, body: Json) -> tuple[str, intake.Definiti
     triggers = ("schedule", "paused", "wait_for_dependents")
     fields.refuse(given, triggers, "does not apply to a submission; use `mesos-py job apply`")
     fields.refuse(given, ("after",), "names jobs, but a submission waits for other submissions")
-    if len(name := fields.name("name", given.get("name", "job"))) > MAX_NAME:
-        raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
+    name = name_of(given.get("name", "job"))
     if "job_name" in body:
         job_name = check_name("job_name", body["job_name"])
         if naming.lookup(s, owner, job_name):
@@ -134,7 +137,6 @@ def _record(
     has_token = fields.boolean("credential", body.get("credential", False))
     if has_token and TOKEN_VARIABLE in (*task.env, *task.secret_env):
         raise InvalidValue("env", TOKEN_VARIABLE, "is set by the scheduler")
-    dependency = partial(_dependency, s, caller)
     return Submission(
         number=s.ledger.next_number,
         name=name,
@@ -152,11 +154,43 @@ def _record(
         request_id=body.get("request_id", ""),
         checksum=_checksum(body),
         is_named="job_name" in body,
-        after=fields.items("after", body.get("after", []), MAX_DEPENDENCIES, dependency),
+        after=dependencies_of(s, caller, body.get("after", [])),
         token="" if has_token else None,
         is_held=fields.boolean("hold", body.get("hold", False)),
         start_at_s=holds.start_time(body.get("start_at", 0)),
         front_s=s.now.wall_s if fields.boolean("front", body.get("front", False)) else 0.0,
+        nice=nice_of(body.get("nice", 0)),
+        name_limit=fields.integer("name_limit", body.get("name_limit", 0), 0, MAX_DEPENDENCIES),
+        name_limit_from=fields.integer(
+            "name_limit_from", body.get("name_limit_from", 0), 0, queries.MAX_NUMBER
+        ),
+    )
+
+
+def name_of(value: object) -> str:
+    """Validate a submission's name."""
+    if len(name := fields.name("name", value)) > MAX_NAME:
+        raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
+    return name
+
+
+def nice_of(value: object) -> int:
+    """Validate a submission's `nice`."""
+    return fields.integer("nice", value, 0, 2**31 - 1)
+
+
+def dependencies_of(s: State, caller: Caller, value: object) -> Sequence[Sequence[Any]]:
+    """Validate a submission's `after`."""
+    return fields.items("after", value, MAX_DEPENDENCIES, partial(_dependency, s, caller))
+
+
+def time_limits(s: State, caller: Caller, role: str) -> Json:
+    """Return the time limits of a role in which the caller may run work."""
+    is_allowed = caller.may(Action.REGISTER_FRAMEWORKS, check_role("role", role))
+    if not is_allowed or (limits := decode_limits(s.time_limits, role)) is None:
+        return {}
+    return {"default": limits.default_s} | (
+        {} if limits.max_s == math.inf else {"maximum": limits.max_s}
     )
 
 

@@ -18,7 +18,7 @@ from mesos_py.base.local_hosts import agent_name
 # agents.
 _MAX_EXPLAINED: Final = 20
 _LINE_FIELDS: Final = attrgetter(
-    "owner", "role", "user", "members", "resources", "timeout_s", "start_at_s"
+    "owner", "role", "user", "members", "resources", "timeout_s", "start_at_s", "nice"
 )
 
 
@@ -124,6 +124,8 @@ def _header(submission: Submission) -> Json:
         view["end_time"] = submission.end_s
     if submission.start_at_s:
         view["start_at"] = submission.start_at_s
+    if submission.nice:
+        view["nice"] = submission.nice
     if submission.details:
         view["details"] = submission.details
     if submission.after:
