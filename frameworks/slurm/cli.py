@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from frameworks.slurm.commands.main import COMMANDS
+from frameworks.slurm.node import shells
 from frameworks.slurm.node.host import ROOT
 from mesos_py.errors import InvalidValue
 
@@ -52,6 +53,10 @@ def install(directory: Path) -> None:
             draft.write_text(_program(path.name), encoding="utf-8")
             draft.chmod(0o755)
             draft.replace(path)
+        code = shells.path_code(str(directory.resolve()))
+        profile = directory / shells.PATH_FILE
+        profile.write_bytes(os.fsencode(f"{_MARK}\ncase $BASHOPTS in *login*) {code};; esac\n"))
+        profile.chmod(0o644)
     except OSError as error:
         raise InvalidValue("DIR", str(directory), f"cannot be written: {error.strerror}") from None
     click.echo(f"Wrote {', '.join(COMMANDS)}. To use them:")

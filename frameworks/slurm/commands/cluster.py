@@ -7,7 +7,7 @@ import os
 import pwd
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from frameworks.jobs.client import JobClient, Listing
 from frameworks.slurm.core.allocation import Allocation, allocate_from_sample
@@ -34,8 +34,12 @@ def _is_own(ids: Sequence[JobId] | None) -> bool:
     """Return whether this process has a job token, and all `ids` refer to its own job or array."""
     if not ids or "MESOS_PY_JOB_TOKEN" not in os.environ:
         return False
-    first = int(os.environ.get("MESOS_PY_SUBMISSION", "0"))
-    count = int(os.environ.get("SLURM_ARRAY_TASK_COUNT", "1"))
+    first, own = int(os.environ.get("MESOS_PY_SUBMISSION", "0")), os.environ.get
+    if own("SLURM_ARRAY_TASK_ID") and own("SLURM_JOB_NUM_NODES", "1") != "1":
+        # The other elements of this array are separate submissions.
+        names = (str(first), f"{own('SLURM_ARRAY_JOB_ID')}_{own('SLURM_ARRAY_TASK_ID')}")
+        return all(each.text in names for each in ids)
+    count = int(own("SLURM_ARRAY_TASK_COUNT", "1"))
     return all(first <= e.number < first + count or e.number == own_number() for e in ids)
 
 
@@ -99,12 +103,22 @@ def listing(
     if "user" in options:
         options["user"] = ",".join(users(client, options["user"]))
     if ids is not None:
-        numbers = {client.own_number or each.number for each in ids}
-        return client.submissions(numbers, since=since, until=until)
+        return with_ids(client, ids, since=since, until=until)
     name, user = (
         None if "," in options.get(key, ",") else options[key] for key in ("name", "user")
     )
     return client.submissions(name=name, user=user, active=active, since=since, until=until)
+
+
+def with_ids(client: JobClient, ids: Sequence[JobId], **filters: Any) -> Listing:
+    """List the submissions that job IDs may refer to. `filters` go to `JobClient.submissions`."""
+    found = client.submissions({client.own_number or each.number for each in ids}, **filters)
+    known = {each.number: each for each in found.submissions}
+    for first in () if client.own_number else found.submissions:
+        if first.details.get("array-job") == "0":
+            query = filters | {"name": first.name, "user": first.user, "since": first.submit_time}
+            known |= {each.number: each for each in client.submissions(**query).submissions}
+    return found._replace(submissions=[known[number] for number in sorted(known)])
 
 
 def check_clusters(options: Options) -> None:

@@ -11,6 +11,7 @@ from mesos_py.cli import process
 
 COMMANDS = (
     "sbatch",
+    "salloc",
     "srun",
     "squeue",
     "sacct",

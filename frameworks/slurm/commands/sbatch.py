@@ -5,16 +5,16 @@ from __future__ import annotations
 import os
 import sys
 
-from frameworks.jobs.client import Dependency, JobClient, Listing
-from frameworks.slurm.commands import cluster, packing
+from frameworks.jobs.client import JobClient, Listing
+from frameworks.slurm.commands import submitting
 from frameworks.slurm.commands.console import complain, show
-from frameworks.slurm.core import batch, environment, job_ids, script
+from frameworks.slurm.core import batch, environment, job_options, preview, script
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
 from mesos_py.cli import process
 
-PARSER = script.PARSER
+PARSER = job_options.SBATCH
 USAGE = "[OPTIONS] [SCRIPT [ARGUMENTS]]"
 
 
@@ -35,24 +35,7 @@ def _read(options: Options, operands: list[str]) -> tuple[bytes, str]:
         raise SlurmError(f"Unable to open file {name}: {error.strerror}") from None
 
 
-def _dependencies(client: JobClient, options: Options) -> list[Dependency]:
-    wanted = [
-        (how, job) for how, text in batch.dependencies(options) for job in job_ids.parse(text)
-    ]
-    if not wanted:
-        return []
-    known = client.submissions({job.number for _, job in wanted}, records=False).submissions
-    after = []
-    for outcome, job in wanted:
-        if (found := job_ids.resolve(job, known)) is None:
-            raise SlurmError(f"Job dependency problem: there is no job {job.text}")
-        parent, indices = found
-        parts = [None] if len(indices) == parent.count else indices
-        after += [Dependency(parent.number, outcome, index) for index in parts]
-    return after
-
-
-def _wait(client: JobClient, number: int) -> int:
+def _wait(client: JobClient, numbers: list[int]) -> int:
     """Wait for a job or array, and return its highest exit code.
 
     As in Slurm, a job that does not exit normally counts as exit code 1.
@@ -60,7 +43,7 @@ def _wait(client: JobClient, number: int) -> int:
     from frameworks.slurm.core import jobs
 
     process.resume_gc()
-    ended = jobs.of_listing(Listing([client.wait(number)], "", 0))
+    ended = jobs.of_listing(Listing(list(map(client.wait, numbers)), "", 0))
     if job := next((each for each in ended if each.reason == "JobLaunchFailure"), None):
         complain("sbatch", f"job {job.id}: {job.record.message}")
     return max(each.exit_status[0] or int(each.state != "COMPLETED") for each in ended)
@@ -70,32 +53,26 @@ def run(given: Options, operands: list[str]) -> int:
     """Submit a job and print its number. With `--wait`, also wait for the job to end."""
     own, (text, name) = host.own_variables(), _read(given, operands)
     script.check(text)
-    if b"\n#PBS" in text and b"\n#SBATCH" not in text:
+    if b"\n#PBS" in text and b"\n#SBATCH" not in text and "ignore-pbs" not in given:
         complain("sbatch", "#PBS lines have no effect; write them as #SBATCH lines", "warning")
     options = script.combine(b"" if "wrap" in given else text, own, given)
     options["job-name"] = options.get("job-name") or name
-    options["chdir"] = os.path.abspath(options.get("chdir", "."))
-    with cluster.session(lambda each: cluster.allocation(each, options)) as (client, allocation):
-        settings = batch.settings(options, allocation)
-        settings |= {f"argument{n}": each for n, each in enumerate(operands[1:])}
-        files = packing.secret_files(options.get("export", "ALL"), settings, own)
-        files[environment.SCRIPT_FILE] = text
-        if allocation.nodes > 1:
-            from frameworks.slurm.commands.gang_key import new_key
-
-            files[environment.KEY_FILE] = new_key()
-        receipt = client.submit(
-            batch.job_fields(options, allocation) | {"command": host.python_command("launcher")},
-            after=_dependencies(client, options),
-            secret_files=files,
-            details=batch.details(
-                options, allocation, os.path.abspath(operands[0]) if operands else ""
-            ),
-            credential=True,
-        )
-        show([f"{'' if 'parsable' in options else 'Submitted batch job '}{receipt.number}"])
-        # The user did not choose the grace period. Extra output can confuse Snakemake, which reads
-        # stderr together with the job number.
-        for warning in receipt.warnings_except("kill_grace"):
+    with submitting.prepared(options, own, "sbatch") as draft:
+        draft.settings |= {f"argument{n}": each for n, each in enumerate(operands[1:])}
+        draft.files[environment.SCRIPT_FILE] = text
+        if operands:
+            draft.details["command"] = batch.printable(os.path.abspath(operands[0]))
+        ignored = job_options.ignored(options).items()
+        warnings = job_options.warnings([v for k, v in ignored if k not in job_options.UNREMARKED])
+        warnings += preview.refusals(os.fsdecode(text), draft.settings, draft.allocation.size.mem)
+        if "test-only" in options:
+            draft.test()
+        else:
+            receipt = draft.submit()
+            warnings += receipt.warnings
+            if "parsable" in options or "quiet" not in options:
+                show([f"{'' if 'parsable' in options else 'Submitted batch job '}{receipt.number}"])
+        for warning in warnings:
             complain("sbatch", warning, "warning")
-        return _wait(client, receipt.number) if "wait" in options else 0
+        waits = "wait" in options and "test-only" not in options
+        return _wait(draft.client, draft.numbers) if waits else 0

@@ -1,22 +1,24 @@
-"""scontrol: show jobs, nodes and settings, and requeue jobs."""
+"""scontrol: show jobs, nodes and settings, and control jobs."""
 
 from __future__ import annotations
 
 import os
 import pwd
-import signal
 import time
 
-from frameworks.slurm.commands import cluster
+from frameworks.slurm.commands import cluster, controls
 from frameworks.slurm.commands.console import VERSION, show
-from frameworks.slurm.core import job_ids, jobs, partitions, queue, ranges, signals
+from frameworks.slurm.core import job_ids, jobs, partitions, policies, queue, ranges, signals
 from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.errors import SlurmError, UnknownJob
 from frameworks.slurm.core.options import Options, Parser
 
 PARSER = Parser("o,oneliner d,details a,all M,clusters= h,help")
-USAGE = "[OPTIONS] show job|node|partition|hostnames|config [NAME] | requeue JOB_ID... | ping"
+USAGE = (
+    "[OPTIONS] show job|node|partition|reservation|hostnames|config [NAME] | ping\n"
+    "       | hold|release|top|requeue JOB_ID... | update JobId=JOB_ID FIELD=VALUE..."
+)
 _CONFIG = {
     "AccountingStorageType": "accounting_storage/slurmdbd",
     "ClusterName": CLUSTER,
@@ -62,6 +64,13 @@ def _partitions(name: str) -> list[list[str]]:
     return [partitions.describe_partition(*each) for each in found.items() if name in ("", each[0])]
 
 
+def _reservations(name: str) -> list[list[str]]:
+    found = [each for each in cluster.query(lambda c: c.reservations()) if name in ("", each.name)]
+    if name and not found:
+        raise SlurmError(f"Reservation {name} not found")
+    return policies.describe(found)
+
+
 def _show(options: Options, what: str, names: str) -> list[str]:
     entity = what.lower().removesuffix("s")
     if entity == "hostname":
@@ -78,32 +87,12 @@ def _show(options: Options, what: str, names: str) -> list[str]:
         "node": _nodes,
         "part": _partitions,
         "partition": _partitions,
+        **dict.fromkeys(("re", "reservation", "reservationname"), _reservations),
     }
     if entity not in known:
         raise SlurmError(f"'show {f'{what} {names}'.strip()}' is not supported by mesos-py")
     blocks = known[entity](names)
     return [" ".join(b) if "oneliner" in options else "\n   ".join(b) + "\n" for b in blocks]
-
-
-def _requeue(ids: list[job_ids.JobId]) -> None:
-    if not ids:
-        raise SlurmError("requeue needs a job ID")
-    if cluster.own_number():
-        # A job that requeues itself gets SIGTERM before the reply arrives. If the signal ended this
-        # process, submitit would record the job as failed.
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    with cluster.session(lambda client: cluster.listing(client, ids, {}), ids) as (client, listing):
-        for each in ids:
-            if (found := job_ids.resolve(each, listing.submissions)) is None:
-                raise SlurmError(f"Invalid job id specified for job {each.text}")
-            submission, indices = found
-            if submission.details.get("requeue") == "0":
-                raise SlurmError(f"Requested operation is presently disabled for job {each.text}")
-            # The ID of an array's first element is also the ID of the whole array. If that element
-            # runs `scontrol requeue $SLURM_JOB_ID`, requeue only the element.
-            if each.text == str(cluster.own_number()):
-                indices = indices[:1]
-            client.requeue(submission.number, ranges.ids_text(list(indices)))
 
 
 def run(options: Options, operands: list[str]) -> int:
@@ -115,8 +104,8 @@ def run(options: Options, operands: list[str]) -> int:
     if verb == "show":
         what, _, names = rest.replace("=", " ", 1).partition(" ")
         show(_show(options, what, names))
-    elif verb == "requeue":
-        _requeue(job_ids.parse(rest.lower().removeprefix("jobid=")))
+    elif verb in controls.VERBS:
+        controls.run(verb, operands[1:])
     elif verb == "ping":
         cluster.query(lambda client: client.roles())
         show([f"Slurmctld(primary) at {CLUSTER} is UP"])

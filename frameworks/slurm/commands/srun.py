@@ -1,68 +1,86 @@
-"""srun: start tasks in the current job, or through `mesos-py run` if called outside of a job."""
+"""srun: run a step in the current job, in the job of `--jobid`, or else in a new job."""
 
 from __future__ import annotations
 
 import os
-import sys
 
-from frameworks.slurm.commands.console import complain
-from frameworks.slurm.core import attached, batch, defaults, environment, script, steps
-from frameworks.slurm.core.allocation import allocate
+from frameworks.slurm.commands.console import complain, show
+from frameworks.slurm.core import defaults, environment, job_options, step_options
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.core.options import Options, Parser
+from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, step
+from frameworks.slurm.node.registry import Registry
+from mesos_py.cli import process
 
-PARSER = Parser(
-    f"{script.SHARED} l,label u,unbuffered cpu-bind,cpu_bind= exact overlap pty "
-    "K,kill-on-bad-exit? q,qos= hint=",
-    has_command=True,
-)
+PARSER = job_options.SRUN
 USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
-_ONLY_OUTSIDE = ("time", "account", "partition", "constraint", "pty")
-_ONLY_INSIDE = ("output", "error", "open-mode", "overlap")
+# A shell profile sets the variables for these options for all srun calls, but means new jobs.
+_FOR_NEW_JOBS = ("time", "account", "partition", "constraint", "reservation")
 
 
-def _run_attached(options: Options, argv: list[str], own: Variables) -> int:
-    import tempfile
-
-    from frameworks.slurm.commands import cluster, packing
+def _run_in_new_job(options: Options, argv: list[str], own: Variables) -> int:
+    from frameworks.slurm.commands import allocating, outside, submitting
 
     options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
-    options["chdir"] = os.path.abspath(options.get("chdir", "."))
-    if "partition" in options:
-        # List all nodes, not a sample, because `mesos-py run` needs every host in the partition.
-        allocation = allocate(options, cluster.query(cluster.nodes))
-    else:
-        allocation = cluster.query(lambda client: cluster.allocation(client, options))
-    words = attached.run_options(options, allocation)
-    files = packing.secret_files(
-        options.get("export", "ALL"), batch.settings(options, allocation), own
-    )
-    for name, data in files.items():
-        with tempfile.TemporaryFile() as file:
-            file.write(data)
-            os.set_inheritable(descriptor := os.dup(file.fileno()), True)
-        words.append(f"--secret-file={name}=/dev/fd/{descriptor}")
-    command = ["run", *words, "--", *host.python_command("attached"), *argv]
-    os.execv(sys.executable, [sys.executable, "-EP", "-m", "mesos_py.cli", *command])
+    of_step = {name: value for name, value in options.items() if name in job_options.OF_STEP}
+    if "test-only" in options:
+        with submitting.prepared(options, own, "srun") as draft:
+            return draft.test()
+    with allocating.job("srun", options, own) as job:
+        try:
+            code = outside.run_step(job.number, job.record, of_step, argv, own, is_last=True)
+        except SlurmError as error:
+            raise SlurmError(job.failure() or error) from None
+        if failure := job.failure():
+            complain("srun", failure)
+        return code or int(bool(failure))
 
 
-def run(options: Options, argv: list[str]) -> int:
+def _run_in_other_job(text: str, options: Options, argv: list[str], own: Variables) -> int:
+    from frameworks.slurm.commands import cluster, outside
+    from frameworks.slurm.core import job_ids, jobs
+
+    if len(ids := job_ids.parse(text)) != 1:
+        raise invalid("jobid", text, "must be one job ID")
+    with cluster.session(lambda client: cluster.listing(client, ids, {})) as (_, listing):
+        found = jobs.of_listing(listing, ids)
+    if not found or found[0].state != "RUNNING":
+        reason = f"Job is {found[0].state}" if found else "Invalid job id specified"
+        hint = "" if "jobid" in options else ". To get a new job, unset SLURM_JOB_ID"
+        raise SlurmError(f"Unable to confirm allocation for job {text}: {reason}{hint}")
+    process.resume_gc()
+    return outside.run_step(found[0].number, found[0].record, options, argv, own, is_last=False)
+
+
+def run(given: Options, argv: list[str]) -> int:
     """Run a command, and return its exit code."""
+    if given.get("mpi") == "list":
+        show(["MPI plugin types are...", *(f"\t{each}" for each in step_options.MPI_TYPES)])
+        return 0
     if not argv:
         raise SlurmError("No command given to execute")
     own = host.own_variables()
-    is_inside = environment.JOB_DIRECTORY in own
-    misplaced = _ONLY_OUTSIDE if is_inside else _ONLY_INSIDE
-    # Ignore SLURM_* variables for options that do not apply here. A shell profile sets them for
-    # every srun call, both inside and outside of jobs.
-    options = {k: v for k, v in defaults.read("SLURM", own).items() if k not in misplaced} | options
-    if refused := options.keys() & misplaced:
-        place = "inside" if is_inside else "outside of"
-        raise SlurmError(f"option '--{min(refused)}' is not supported {place} a job")
-    if ":" in argv[1:-1] and argv[argv.index(":", 1) + 1].startswith("-"):
-        raise SlurmError("heterogeneous steps (':') are not supported")
-    for option in steps.ineffective(options):
-        complain("srun", f"{option} has no effect in mesos-py", "warning")
-    return step.run(options, argv, own) if is_inside else _run_attached(options, argv, own)
+    registry = Registry(own.get(environment.JOB_DIRECTORY, os.devnull))
+    is_local = registry.has_job()
+    current = (registry.job() if is_local else own).get("SLURM_JOB_ID", "")
+    if given.get("jobid") == current != "":
+        del given["jobid"]
+    is_step = bool(current) or "jobid" in given
+    preset = defaults.read("SLURM", own)
+    options = {k: v for k, v in preset.items() if not (is_step and k in _FOR_NEW_JOBS)} | given
+    step_options.check(options, argv)
+    environment.select(options.get("export", "ALL"), {})
+    ignored = list(job_options.ignored(options, is_step=is_step).values())
+    if "pty" in options and not os.isatty(0):
+        del options["pty"]
+        ignored.append("--pty without a terminal")
+    for warning in job_options.warnings(ignored):
+        complain("srun", warning, "warning")
+    if not is_step:
+        return _run_in_new_job(options, argv, own)
+    if "test-only" in options:
+        raise SlurmError("option '--test-only' is not supported inside a job")
+    if is_local and "jobid" not in options:
+        return step.run(options, argv, own)
+    return _run_in_other_job(options.get("jobid", current), options, argv, own)

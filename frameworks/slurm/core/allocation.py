@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from frameworks.slurm.core import values
 from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.job_options import MEMORY, is_exclusive
 from frameworks.slurm.core.nodes import GPU_OPTIONS, Choice, Node, Size
 from frameworks.slurm.core.options import Options
-from frameworks.slurm.core.script import MEMORY
 
 _MIN_DEFAULT_MB, _MAX_DEFAULT_MB_PER_CPU = 512, 4096
 _MB_PER_CPU_WITHOUT_AGENTS = 1024
@@ -71,8 +71,8 @@ def _size(options: Options, nodes: int, tasks: int) -> Size:
     for name in ("cpus-per-gpu", "mem-per-gpu"):
         if name in options and not gpus:
             raise invalid(name, options[name], "the job asks for no GPUs")
-    cpus = here * (values.count(options, "cpus-per-task") or 1)
-    cpus = max(cpus, gpus * values.count(options, "cpus-per-gpu"))
+    cpus = (1 if "overcommit" in options else here) * (values.count(options, "cpus-per-task") or 1)
+    cpus = max(cpus, gpus * values.count(options, "cpus-per-gpu"), values.count(options, "mincpus"))
     return Size(cpus, memory(options, cpus, gpus), gpus)
 
 
@@ -88,39 +88,52 @@ def _refuse_several(options: Options, names: tuple[str, ...]) -> None:
         raise SlurmError(f"{' and '.join(given)} are mutually exclusive")
 
 
-def _node_counts(options: Options, choice: Choice) -> range:
-    """Return the numbers of nodes to try."""
+def _node_counts(options: Options, choice: Choice) -> list[int]:
+    """Return the numbers of nodes to try, best first."""
     (low, high), named = values.node_range(options), len(choice.named)
     tasks, per_node = values.count(options, "ntasks"), values.count(options, "ntasks-per-node")
     if not low:
-        low, high = named or 1, named or tasks or 1
+        low, high = named or 1, named or tasks or values.gpus(options, "gpus")[1] or 1
     if tasks:
         low, high = min(low, tasks), min(high, tasks)
     if tasks and per_node and (low := max(low, -(-tasks // per_node))) > high:
         raise invalid("ntasks", str(tasks), f"exceeds {high} nodes with {per_node} tasks each")
     if 0 < named < low:
-        raise invalid("nodelist", options["nodelist"], f"must name at least {low} nodes")
-    return range(low, max(low, min(high, len(choice.nodes))) + 1)
+        choice.add_to_named(low - named, _size(options, low, _tasks(options, low)))
+    elif named:
+        choice.require("hostname", choice.named)
+    counts = list(range(low, max(low, min(high, len(choice.nodes))) + 1))
+    if len(counts) > 1 and "nodes" in options and "use-min-nodes" not in options:
+        # Like Slurm, take as many nodes of a range as the job can get at once.
+        for nodes in reversed(counts):
+            size = _size(options, nodes, _tasks(options, nodes))
+            if sum(node.free.holds(size) for node in choice.nodes) >= nodes:
+                return [nodes, *counts]
+    return counts
+
+
+def _tasks(options: Options, nodes: int) -> int:
+    return max(task_count(options, nodes), nodes)
 
 
 def allocate(options: Options, cluster: list[Node]) -> Allocation:
-    """Choose the fewest nodes that fit a job. Raises SlurmError if the job could never start."""
+    """Choose the number and size of nodes. Raises SlurmError if the job could never start."""
     _refuse_several(options, ("cpus-per-task", "cpus-per-gpu"))
     choice = Choice(options, cluster)
     for nodes in (counts := _node_counts(options, choice)):
-        tasks = max(task_count(options, nodes), nodes)
+        tasks = _tasks(options, nodes)
         size = _size(options, nodes, tasks)
         fitting = [node for node in choice.nodes if node.room.holds(size)]
-        if "exclusive" in options or (not size.mem and options.keys() & MEMORY):
+        if is_exclusive(options) or (not size.mem and options.keys() & MEMORY):
             if room := _whole_agents(choice, fitting, nodes):
-                base = room if "exclusive" in options else size
+                base = room if is_exclusive(options) else size
                 return Allocation(nodes, tasks, base._replace(mem=size.mem or room.mem), choice)
         # A cluster without agents may be starting or scaling up, so queue the job instead of
         # rejecting it.
         elif len(fitting) >= nodes or not cluster:
             mem = size.mem or _default_mem(size.cpus, fitting)
             return Allocation(nodes, tasks, size._replace(mem=mem), choice)
-    size = _size(options, counts[0], max(task_count(options, counts[0]), counts[0]))
+    size = _size(options, counts[0], _tasks(options, counts[0]))
     needs = [f"{n} {unit}" for n, unit in zip(size, ("CPUs", "MB", "GPUs"), strict=True) if n]
     raise SlurmError(
         f"Requested node configuration is not available: {counts[0]} node(s) with "
@@ -149,6 +162,8 @@ def _needs_every_node(options: Options) -> bool:
     """Return whether a job selects nodes by name or feature, or takes whole nodes."""
     return (
         any(name in options for name in ("nodelist", "exclude", "constraint", "exclusive"))
+        or "reserved-hosts" in options
+        or "-" in options.get("nodes", "")
         or any(values.gpus(options, name)[0] for name in GPU_OPTIONS)
         or any(not values.megabytes(name, options[name]) for name in MEMORY if name in options)
     )

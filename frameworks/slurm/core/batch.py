@@ -1,16 +1,16 @@
-"""Translate the options of sbatch into the parts of a submission."""
+"""Translate the options of a new job into the parts of a submission."""
 
 from __future__ import annotations
 
 from typing import Literal
 
-from frameworks.slurm.core import environment, ranges, signals, values
-from frameworks.slurm.core.allocation import Allocation, task_count
+from frameworks.slurm.core import environment, ranges, signals, step_options, values
+from frameworks.slurm.core.allocation import Allocation, gpu_count, task_count
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.errors import invalid
+from frameworks.slurm.core.job_options import MEMORY, ignored, is_exclusive
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION
 from frameworks.slurm.core.options import Options, items
-from frameworks.slurm.core.script import IGNORED, MEMORY
 
 Outcome = Literal["success", "failure", "any"]
 _OUTCOMES: dict[str, Outcome] = {"afterok": "success", "afternotok": "failure", "afterany": "any"}
@@ -19,9 +19,17 @@ _DEFAULT_NOTICE_S = 60
 # long, so that the program can install a handler. Slurm has a similar delay, because it checks time
 # limits at this interval.
 _STARTUP_S = 30
-_SHOWN = "partition comment output error chdir constraint nodelist exclude cpus-per-task exclusive"
+_LAST_NOTICE_S = 0.5
+# Each element of an array with several nodes is a submission, which takes one request.
+MAX_GANG_ARRAY = 1000
+_SHOWN = (
+    "partition comment input output error chdir constraint nodelist exclude cpus-per-task array "
+    "reservation"
+)
+_FOR_LAUNCHER = ("input", "output", "error", "chdir")
 _COPIED = (
-    "cpus-per-task ntasks-per-node ntasks-per-gpu cpus-per-gpu gpus gpus-per-node gpus-per-task"
+    "cpus-per-task ntasks-per-node ntasks-per-gpu cpus-per-gpu gpus gpus-per-node gpus-per-task "
+    "ntasks-per-socket ntasks-per-core distribution gpu-bind"
 )
 
 
@@ -37,15 +45,38 @@ def dependencies(options: Options) -> list[tuple[Outcome, str]]:
         raise invalid("dependency", text, "alternatives with '?' are not supported")
     kind = "afterany"
     for term in items(text):
+        if term.lower() == "singleton":
+            continue
         ids = term.split(":")
         if not term[0].isdigit():
             kind = ids.pop(0).lower()
         if kind not in _OUTCOMES:
-            raise invalid("dependency", kind, f"only {', '.join(_OUTCOMES)} are supported")
+            raise invalid("dependency", kind, f"must be {', '.join(_OUTCOMES)} or singleton")
         if not ids or not all(ids):
             raise invalid("dependency", text, "a job ID is missing")
         found += [(_OUTCOMES[kind], each) for each in ids]
     return found
+
+
+def is_singleton(options: Options) -> bool:
+    """Return whether a job waits for its owner's earlier jobs of the same name."""
+    return "singleton" in items(options.get("dependency", "").lower())
+
+
+def array(options: Options) -> tuple[range | list[int], int]:
+    """Return the task IDs of `--array`, and how many elements may run at once, or 0 for all."""
+    ids, has_limit, limit = options["array"].partition("%")
+    if has_limit and not values.is_number(limit):
+        raise invalid("array", options["array"], "must have a number after %")
+    return ranges.parse_ids(ids), 1 if is_singleton(options) else int(limit or 0)
+
+
+def _notice_s(options: Options) -> float:
+    """Return how long before the time limit the launcher gets `signals.NOTICE`."""
+    limit_s = values.time_limit(options.get("time", "0")) or float("inf")
+    before_s = _notice(options["signal"])[1] if "signal" in options else 0
+    early_s = before_s if before_s < limit_s else max(limit_s / 2, limit_s - _STARTUP_S)
+    return max(early_s, _LAST_NOTICE_S)
 
 
 def _notice(text: str) -> tuple[int, int]:
@@ -62,23 +93,15 @@ def _may_requeue(options: Options) -> bool:
     return [name for name in options if name in ("requeue", "no-requeue")][-1:] != ["no-requeue"]
 
 
-def open_mode(options: Options) -> str:
-    """Return the value of `--open-mode`, expanded to "append" or "truncate"."""
-    text = options.get("open-mode", "truncate")
-    for mode in ("append", "truncate"):
-        if text and mode.startswith(text.lower()):
-            return mode
-    raise invalid("open-mode", text, "must be append or truncate")
-
-
 def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
-    """Return the job definition for sbatch's options, without the `command` field."""
+    """Return the job definition for a job's options, without the `command` field."""
     job: dict[str, object] = {
         "name": printable(options["job-name"]),
         "cpus": allocation.size.cpus,
         "mem": f"{int(allocation.size.mem)}MB",
         "gpus": int(allocation.size.gpus),
         "kill_grace": f"{signals.KILL_WAIT_S}s",
+        "kill_mode": "main",
         "rerun": _may_requeue(options),
         # Never lend the CPUs of the job, because scripts compute their remaining time from the
         # wall clock.
@@ -89,37 +112,35 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
         job["role"] = options["account"]
     if limit_s := values.time_limit(options.get("time", "0")):
         job["timeout"] = f"{limit_s}s"
+        job["timeout_notice"] = f"{signals.NOTICE}@{_notice_s(options)}s"
     if "signal" in options:
-        carrier, before_s = _notice(options["signal"])
         job["preemption_signal"] = str(signals.PREEMPTION)
-        if limit_s:
-            early_s = before_s if before_s < limit_s else max(limit_s / 2, limit_s - _STARTUP_S)
-            job["timeout_notice"] = f"{carrier}@{max(early_s, 0.5)}s"
-    if "array" in options:
-        if allocation.nodes > 1:
-            raise SlurmError("--array is not supported for jobs with --nodes above 1")
-        ids, has_limit, limit = options["array"].partition("%")
-        job["instances"] = count = len(ranges.parse_ids(ids))
-        if has_limit and not values.is_number(limit):
-            raise invalid("array", options["array"], "must have a number after %")
-        if 0 < int(limit or 0) < count:
-            job["parallel"] = int(limit)
-    elif allocation.nodes > 1:
+    ids, limit = array(options) if "array" in options else ([], 0)
+    if allocation.nodes > 1:
+        if len(ids) > MAX_GANG_ARRAY:
+            reason = f"must have at most {MAX_GANG_ARRAY} elements if the job has several nodes"
+            raise invalid("array", options["array"], reason)
         job |= {"instances": allocation.nodes, "gang": {"per_agent": 1, "until_leader_exits": True}}
+    elif ids:
+        job["instances"] = len(ids)
+        if 0 < limit < len(ids):
+            job["parallel"] = limit
     return job
 
 
-def details(options: Options, allocation: Allocation, command: str) -> dict[str, str]:
+def details(options: Options, allocation: Allocation) -> dict[str, str]:
     """Return the Slurm-specific values to store with a submission, for squeue and sacct.
 
     Keep the result small, because every listing of submissions includes it.
     """
-    found = {name: options[name] for name in (*_SHOWN.split(), "array") if name in options}
+    found = {name: options[name] for name in _SHOWN.split() if name in options}
     optional = {
-        "command": command,
         "ntasks": str(allocation.tasks) if allocation.tasks > 1 else "",
         "requeue": "" if _may_requeue(options) else "0",
-        "ignored": ",".join(f"--{name}={options[name]}" for name in IGNORED if name in options),
+        "ignored": ",".join(ignored(options).values()),
+        # For `scontrol update`, which may give the job its first time limit.
+        "notice": "" if values.time_limit(options.get("time", "0")) else str(_notice_s(options)),
+        "exclusive": "1" if is_exclusive(options) else "",
     }
     found |= {name: value for name, value in optional.items() if value}
     return {name: printable(value) for name, value in found.items()}
@@ -127,8 +148,12 @@ def details(options: Options, allocation: Allocation, command: str) -> dict[str,
 
 def settings(options: Options, allocation: Allocation) -> Variables:
     """Return the launcher's options, and the `SLURM_*` variables that are known at submission."""
-    found: Variables = {n: options[n] for n in ("output", "error", "chdir") if n in options}
-    found["open-mode"] = open_mode(options)
+    found: Variables = {n: options[n] for n in _FOR_LAUNCHER if n in options}
+    step_options.check(options, [])
+    found |= {"open-mode": step_options.open_mode(options), "notice": str(_notice_s(options))}
+    # A step sees only the GPUs that the job asked for, even if the job has whole nodes.
+    most_tasks = -(-allocation.tasks // allocation.nodes)
+    found["step-gpus"] = str(gpu_count(options, allocation.nodes, most_tasks))
     if "array" in options:
         found["array"] = options["array"].partition("%")[0]
     if "signal" in options:
@@ -141,7 +166,11 @@ def settings(options: Options, allocation: Allocation) -> Variables:
 def _variables(options: Options, allocation: Allocation) -> Variables:
     nodes, tasks, size, _ = allocation
     layout = [tasks // nodes + (node < tasks % nodes) for node in range(nodes)]
+    if not task_count(options, nodes):
+        # mpirun starts this many ranks by default.
+        layout = [int(size.cpus) // (values.count(options, "cpus-per-task") or 1)] * nodes
     found: dict[str, object] = {
+        "JOB_QOS": "normal",
         "JOB_NAME": options["job-name"],
         "JOB_PARTITION": options.get("partition") or DEFAULT_PARTITION,
         "CLUSTER_NAME": environment.CLUSTER,
@@ -154,6 +183,10 @@ def _variables(options: Options, allocation: Allocation) -> Variables:
     }
     if task_count(options, nodes):
         found["NTASKS"] = found["NPROCS"] = tasks
+    if "overcommit" in options:
+        found["OVERCOMMIT"] = 1
+    if "reservation" in options:
+        found["JOB_RESERVATION"] = options["reservation"]
     if size.gpus:
         found["GPUS_ON_NODE"] = int(size.gpus)
     for name, unit in zip(MEMORY, ("NODE", "CPU", "GPU"), strict=True):

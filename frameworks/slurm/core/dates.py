@@ -20,6 +20,17 @@ def date_text(unix_s: float | None, missing: str = "Unknown") -> str:
     return missing if unix_s is None else _local(unix_s).isoformat(timespec="seconds")
 
 
+def parse_begin(option: str, text: str, now_s: float) -> float:
+    """Return the Unix time for a value of `--begin`. A time of day is its next occurrence."""
+    named = {"midnight": "0:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}
+    clock = named.get(text.lower(), text.lower())
+    if not (match := re.fullmatch(r"([0-9]{1,2})((?::[0-9]{2}){1,2}) ?([ap]m)?", clock)):
+        return parse_date(option, text, now_s)
+    hour = int(match[1]) % 12 + 12 * (match[3] == "pm") if match[3] else int(match[1])
+    start_s = parse_date(option, f"{hour:02}{match[2]}", now_s)
+    return start_s if start_s >= now_s else (_local(start_s) + timedelta(days=1)).timestamp()
+
+
 def parse_date(option: str, text: str, now_s: float) -> float:
     """Return the Unix time for a value of `--starttime` or `--endtime`."""
     word, today = text.lower(), _local(now_s).replace(hour=0, minute=0, second=0, microsecond=0)

@@ -13,21 +13,21 @@ _SUPPORTED = {
     "SBATCH": "account constraint cpus-per-gpu error exclusive export get-user-env gpus "
     "gpus-per-node gpus-per-task gres hint job-name mem-per-cpu mem-per-gpu no-requeue open-mode "
     "output partition qos requeue signal wait wckey timelimit:time mem-per-node:mem "
-    "array-inx:array",
+    "array-inx:array clusters core-spec distribution gpu-bind gpu-freq gres-flags input mem-bind "
+    "network no-kill overcommit reservation spread-job threads-per-core",
+    "SALLOC": "account constraint gpus gpus-per-node gres partition qos reservation timelimit:time",
     "SCANCEL": "account batch full name partition state user",
     "SINFO": "format partition sort",
     "SLURM": "account constraint cpu-bind kill-bad-exit:kill-on-bad-exit labelio:label overlap "
-    "partition timelimit:time",
+    "partition timelimit:time reservation mpi-type:mpi",
     "SQUEUE": "account array format format2:Format names:name partition sort states:state "
     "users:user",
 }
 # Slurm's variables that are rejected as unsupported. Other unknown names are ignored, because
 # scripts define their own variables, such as SBATCH_OPTIONS.
 _REFUSED = {
-    "SBATCH": "batch burst-buffer clusters container core-spec distribution gpu-bind gpu-freq "
-    "gres-flags input mem-bind network no-kill overcommit reservation spread-job threads-per-core",
+    "SBATCH": "batch burst-buffer container",
     "SCANCEL": "interactive qos wckey",
-    "SLURM": "reservation",
     "SQUEUE": "licenses qos",
 }
 _LAYOUTS = ("format", "Format", "long", "start", "summarize", "list-reasons")

@@ -11,11 +11,16 @@ SCRIPT_FILE, ENVIRONMENT_FILE = "slurm_script", "slurm_environment"
 SETTINGS_FILE, KEY_FILE = "slurm_settings", "slurm_key"
 # srun finds its job through these variables, because Snakemake removes the SLURM_* variables.
 JOB_DIRECTORY, IN_STEP = "MESOS_PY_SLURM_JOB", "MESOS_PY_SLURM_STEP"
+# The value of IN_STEP for an MPI launcher that srun has started on behalf of a step.
+FOR_MPI = "mpi"
+# With these variables, MPI_Init of MPICH and Open MPI fails instead of forming a world of one rank.
+# An MPI launcher replaces them for its ranks.
+MPI_BLOCKERS = {"PMI_PORT": "none", "PMI_ID": "0", "PMIX_NAMESPACE": "none"}
 CLUSTER = "mesos-py"
 
 _OF_SLURM = (
     "JOB ARRAY_ STEP SUBMIT_ NODE NNODES NTASKS NPROCS CPU MEM_ GPU TASK PROCID LOCALID GTIDS "
-    "RESTART_COUNT CLUSTER_NAME EXPORT_ENV"
+    "RESTART_COUNT CLUSTER_NAME EXPORT_ENV DISTRIBUTION OVERCOMMIT LAUNCH_ SRUN_"
 )
 _OF_TASK = (
     "TASK_ SANDBOX FRAMEWORK_ID EXECUTOR_ID AGENT_ID CONTAINER_ID ALLOCATION_ROLE PY_JOB PY_RUN "
@@ -27,10 +32,10 @@ _OF_TASK = (
 _NOT_INHERITED = (
     *(f"SLURM_{each}" for each in _OF_SLURM.split()),
     *(f"MESOS_{each}" for each in _OF_TASK.split()),
-    *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"),
+    *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES", *MPI_BLOCKERS),
 )
 # For these variables, the submitter's value overrides the agent's value.
-_DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "MESOS_PY_MASTER")
+_DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "OLDPWD", "MESOS_PY_MASTER")
 # Variables that the agent sets but scripts must not see. Slurm does not set them, and servers and
 # compilers would mistake them for settings.
 _HIDDEN = ("HOST", "PORT", "PORT0", "PORTS")
@@ -118,8 +123,8 @@ def of_job(settings: Variables, task: Variables, hosts: list[str]) -> Variables:
     if "array" in settings:
         ids = ranges.parse_ids(settings["array"])
         values |= {
-            "ARRAY_JOB_ID": number,
-            "ARRAY_TASK_ID": ids[index],
+            "ARRAY_JOB_ID": int(settings.get("array-job", 0)) or number,
+            "ARRAY_TASK_ID": settings.get("array-task", ids[index]),
             "ARRAY_TASK_MIN": ids[0],
             "ARRAY_TASK_MAX": ids[-1],
             "ARRAY_TASK_COUNT": len(ids),
@@ -127,6 +132,39 @@ def of_job(settings: Variables, task: Variables, hosts: list[str]) -> Variables:
         }
     fixed = {name: value for name, value in settings.items() if name.startswith("SLURM_")}
     return fixed | prefixed(values) | {"SLURMD_NODENAME": hosts[0]}
+
+
+def of_gpus(task: Variables, positions: list[int] | None, of_step: list[int] | None) -> Variables:
+    """Return the GPU variables of a process that sees the GPUs at `positions` on its node.
+
+    `task` holds the agent's variables. None stands for all GPUs, and `of_step` is None in a script.
+    """
+
+    def pick(name: str, chosen: list[int] | None) -> str:
+        names = task.get(name, "").split(",")
+        return ",".join(each for at, each in enumerate(names) if chosen is None or at in chosen)
+
+    if not task.get("CUDA_VISIBLE_DEVICES"):
+        return {}
+    found = {"CUDA_VISIBLE_DEVICES": pick("CUDA_VISIBLE_DEVICES", positions)}
+    # Programs parse Slurm's lists as numbers, but an agent may name its GPUs by UUID.
+    if not (ids := pick("MESOS_PY_DEVICES_GPUS", of_step)).replace(",", "").isdigit():
+        ids = ",".join(map(str, range(ids.count(",") + 1) if of_step is None else of_step))
+    return found | ({f"SLURM_{'JOB' if of_step is None else 'STEP'}_GPUS": ids} if ids else {})
+
+
+def for_step(
+    given: Variables, task: Variables, positions: list[int] | None, of_step: list[int]
+) -> Variables:
+    """Return the environment of a step's task, with the variables for its GPUs on this node.
+
+    As in Slurm, a task whose `positions` are None has no `CUDA_VISIBLE_DEVICES`.
+    """
+    found = {k: v for k, v in given.items() if k not in ("SLURM_STEP_GPUS", "SLURM_GPUS_ON_NODE")}
+    found |= of_gpus(task, positions, of_step)
+    if positions is None and task.get("CUDA_VISIBLE_DEVICES"):
+        del found["CUDA_VISIBLE_DEVICES"]
+    return found | ({"SLURM_GPUS_ON_NODE": str(len(of_step))} if of_step else {})
 
 
 def prefixed(values: dict[str, object]) -> Variables:

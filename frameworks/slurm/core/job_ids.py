@@ -10,6 +10,7 @@ from typing import NamedTuple
 from frameworks.jobs.client import Submission
 from frameworks.slurm.core import ranges
 from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.values import is_number
 
 
 class JobId(NamedTuple):
@@ -50,19 +51,35 @@ def task_ids(submission: Submission) -> Sequence[int] | None:
     return range(submission.count) if submission.count > 1 else None
 
 
-def resolve(job: JobId, submissions: list[Submission]) -> tuple[Submission, Sequence[int]] | None:
-    """Return the submission and indices that a job ID refers to, or None.
+def array_number(submission: Submission) -> int:
+    """Return the job ID of the array that a submission is, or is an element of.
+
+    In an array with several nodes, each element is a submission. The detail `array-job` is 0 in the
+    first element, and the first element's number in the others.
+    """
+    text = submission.details.get("array-job", "")
+    return (is_number(text) and int(text)) or submission.number
+
+
+def resolve(job: JobId, submissions: list[Submission]) -> list[tuple[Submission, Sequence[int]]]:
+    """Return the submissions and indices that a job ID refers to.
 
     `submissions` must be sorted by number. An array's own number refers to all of its indices.
     """
-    if not (after := bisect_right(submissions, job.number, key=lambda each: each.number)):
-        return None
-    submission = submissions[after - 1]
-    offset = job.number - submission.number
+    after = bisect_right(submissions, job.number, key=lambda each: each.number)
+    found = submissions[after - 1 : after]
+    if not found or "array-job" in found[0].details:
+        owners = {(each.owner, each.user) for each in found or submissions}
+        others = (each for each in submissions[after:] if array_number(each) == job.number)
+        found += [each for each in others if (each.owner, each.user) in owners]
+    return [(each, indices) for each in found if (indices := _indices(job, each))]
+
+
+def _indices(job: JobId, submission: Submission) -> Sequence[int]:
+    offset = max(0, job.number - submission.number)
     if job.tasks is None and offset < submission.count:
-        return submission, [offset] if offset else range(submission.count)
+        return [offset] if offset else range(submission.count)
     if offset or not (ids := task_ids(submission)):
-        return None
+        return []
     places = ((bisect_left(ids, task), task) for task in job.tasks or ())
-    indices = [index for index, task in places if index < len(ids) and ids[index] == task]
-    return (submission, indices) if indices else None
+    return [index for index, task in places if index < len(ids) and ids[index] == task]

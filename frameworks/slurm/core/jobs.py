@@ -117,6 +117,10 @@ class Job:
         return self.submission.number + self.record.index
 
     @property
+    def array_number(self) -> int:
+        return job_ids.array_number(self.submission)
+
+    @property
     def task_text(self) -> str:
         limit = "".join(self.detail("array").partition("%")[1:]) if self.is_folded else ""
         return ranges.ids_text(self.tasks) + limit
@@ -126,7 +130,7 @@ class Job:
         if not self.tasks:
             return str(self.submission.number)
         tasks = f"[{self.task_text}]" if self.is_folded else self.tasks[0]
-        return f"{self.submission.number}_{tasks}"
+        return f"{self.array_number}_{tasks}"
 
     @property
     def partition(self) -> str:
@@ -192,11 +196,11 @@ class Job:
 
     def stream_path(self, stream: int) -> str:
         """Return the path of stdout (0) or stderr (1), or "" if the job is not from sbatch."""
-        if not (directory := self.detail("chdir")):
+        if not (directory := self.detail("chdir")) or self.detail("holder"):
             return ""
         variables = {
             "SLURM_JOB_ID": str(self.number),
-            "SLURM_ARRAY_JOB_ID": str(self.submission.number),
+            "SLURM_ARRAY_JOB_ID": str(self.array_number),
             "SLURM_JOB_NAME": self.submission.name,
             "SLURM_JOB_USER": self.submission.user,
         }
@@ -225,18 +229,18 @@ def of_listing(listing: Listing, ids: list[job_ids.JobId] | None = None) -> list
 
 def numbers(ids: Iterable[job_ids.JobId], listing: Listing) -> set[int]:
     """Return the job numbers of all jobs and array elements that `ids` refer to."""
-    found = filter(None, (job_ids.resolve(each, listing.submissions) for each in ids))
+    found = (pair for each in ids for pair in job_ids.resolve(each, listing.submissions))
     return {submission.number + index for submission, indices in found for index in indices}
 
 
 def fold(jobs: list[Job]) -> list[Job]:
     """Merge the pending elements of each array into one line of the listing."""
     kept = []
-    first: dict[int, Job] = {}
+    first: dict[object, Job] = {}
     for job in jobs:
         if job.tasks and job.state == "PENDING" and not job.record.restarts:
             job.is_folded = True
-            if (head := first.setdefault(job.submission.number, job)) is not job:
+            if (head := first.setdefault((job.submission.user, job.array_number), job)) is not job:
                 head.tasks += job.tasks
                 head.record.cause = job.record.cause
                 continue

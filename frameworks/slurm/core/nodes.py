@@ -43,9 +43,15 @@ class Node(NamedTuple):
 
     @property
     def partitions(self) -> list[str]:
-        """The node's partitions: the default, plus the agent's `partition` attribute, if any."""
-        own = self.attributes.get("partition", DEFAULT_PARTITION)
-        return list(dict.fromkeys((DEFAULT_PARTITION, own)))
+        """The node's partitions: the default, plus those in the agent's `partition` attribute."""
+        own = items(self.attributes.get("partition", "").strip("{}"))
+        return list(dict.fromkeys((DEFAULT_PARTITION, *own)))
+
+    @property
+    def free(self) -> Size:
+        """The resources that a job can get now."""
+        pairs = zip(self.total, self.used, strict=True)
+        return Size(*(total - used if self.state == "up" else 0 for total, used in pairs))
 
     def value(self, key: str) -> str | None:
         """Return the node's attribute or host name that a placement rule on `key` compares."""
@@ -63,13 +69,14 @@ class Choice:
         self.named = set(ranges.parse_hosts(options.get("nodelist", "")))
         if cluster and (unknown := (self.named | self._excluded) - {n.host for n in cluster}):
             raise SlurmError(f"Invalid node name specified: {min(unknown)}")
-        if self.named:
-            self.require("hostname", self.named)
+        if "reserved-hosts" in options:
+            self.require("hostname", set(items(options["reserved-hosts"])))
         partitions = set(items(options.get("partition", "")))
         if cluster and (unknown := partitions - {p for n in cluster for p in n.partitions}):
             raise SlurmError(f"invalid partition specified: {min(unknown)} (see sinfo)")
         if partitions and DEFAULT_PARTITION not in partitions:
-            self.require("partition", partitions)
+            sets = {n.attributes["partition"] for n in cluster if partitions & set(n.partitions)}
+            self.require("partition", partitions | sets)
         for term in _terms(options.get("constraint", "")):
             self._require_feature("constraint", term)
         for name in GPU_OPTIONS:
@@ -80,6 +87,19 @@ class Choice:
         """Keep only the nodes whose attribute `key` has one of the `allowed` values."""
         self._allowed[key] = self._allowed.get(key, allowed) & allowed
         self.nodes = [node for node in self.nodes if node.value(key) in allowed]
+
+    def add_to_named(self, count: int, size: Size) -> None:
+        """Restrict a job to its named nodes and the `count` other nodes that are least busy.
+
+        A placement rule cannot require some hosts and leave the others open.
+        """
+        others = [n for n in self.nodes if n.host not in self.named and n.room.holds(size)]
+        others.sort(key=lambda n: (n.state == "up", n.free.holds(size), n.free), reverse=True)
+        if len(others) < count:
+            raise SlurmError(
+                f"Requested node configuration is not available: {count} node(s) besides --nodelist"
+            )
+        self.require("hostname", self.named | {node.host for node in others[:count]})
 
     def fields(self) -> dict[str, object]:
         """Return the job's `require` and `avoid` placement rules, omitting an empty table."""

@@ -22,13 +22,15 @@ class Parser:
             `--time`. Each lists an optional letter, the long name and any aliases. The suffix `=`
             requires a value, and `?` allows an optional attached value. The suffix `+` requires a
             value, and joins the values of a repeated option with commas.
+        rare: More options. An abbreviation that also matches an option of `table` means that one.
         has_command: Whether option parsing stops at the first operand.
     """
 
-    def __init__(self, table: str, *, has_command: bool = False) -> None:
+    def __init__(self, table: str, rare: str = "", *, has_command: bool = False) -> None:
         self._has_command = has_command
         self._known: dict[str, tuple[str, str]] = {}
-        for entry in (*table.split(), "V,version", "help,usage"):
+        self._rare = long_names(rare) - long_names(table)
+        for entry in (*table.split(), *rare.split(), "V,version", "help,usage"):
             kind = entry[-1] if entry[-1] in "=?+" else ""
             names = entry.removesuffix(kind).split(",")
             long = next(name for name in names if len(name) > 1)
@@ -79,12 +81,18 @@ class Parser:
         if spelling in self._known:
             return self._known[spelling]
         found = {option for name, option in self._known.items() if name.startswith(spelling)}
+        found = {option for option in found if option[0] not in self._rare} or found
         if len(found) > 1:
             names = ", ".join(sorted(f"--{name}" for name, _ in found))
             raise SlurmError(f"option {spelling!r} is ambiguous: {names}")
         if not found:
             raise SlurmError(f"option {spelling!r} is not supported by mesos-py (see --help)")
         return found.pop()
+
+
+def long_names(table: str) -> set[str]:
+    """Return the long names of the options in a table of `Parser`."""
+    return {next(n for n in e.rstrip("=?+").split(",") if len(n) > 1) for e in table.split()}
 
 
 def items(text: str) -> list[str]:

@@ -4,22 +4,8 @@ from __future__ import annotations
 
 from frameworks.slurm.core import defaults
 from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.core.options import Options, Parser, refuse_operands
-
-IGNORED = ("wckey", "qos", "mail-type", "mail-user", "hint")
-MEMORY = ("mem", "mem-per-cpu", "mem-per-gpu")
-# The options that sbatch and srun have in common.
-SHARED = (
-    "c,cpus-per-task= n,ntasks= N,nodes= ntasks-per-node,tasks-per-node= ntasks-per-gpu= "
-    "cpus-per-gpu= mem= mem-per-cpu= mem-per-gpu= gres= G,gpus= gpus-per-node= gpus-per-task= "
-    "exclusive t,time= o,output= e,error= open-mode= D,chdir= export= A,account= p,partition= "
-    "C,constraint= w,nodelist= x,exclude= J,job-name= h,help"
-)
-PARSER = Parser(
-    f"{SHARED} a,array= get-user-env? d,dependency= signal= comment= W,wait requeue no-requeue "
-    "wckey= q,qos= mail-type= mail-user= hint= parsable wrap=",
-    has_command=True,
-)
+from frameworks.slurm.core.job_options import MEMORY, SBATCH
+from frameworks.slurm.core.options import Options, refuse_operands
 
 
 def check(script: bytes) -> None:
@@ -67,7 +53,7 @@ def directives(script: bytes) -> Options:
     for number, line in enumerate(script.decode(errors="surrogateescape").split("\n"), 1):
         if line.startswith("#SBATCH"):
             try:
-                found, operands = PARSER.parse(_words(line.removeprefix("#SBATCH")))
+                found, operands = SBATCH.parse(_words(line.removeprefix("#SBATCH")))
                 refuse_operands(operands + [f"--{n}" for n in ("wrap", "help") if n in found])
             except SlurmError as error:
                 raise SlurmError(f"line {number} of the script: {error}") from None

@@ -24,6 +24,10 @@ _ALL = [NUMBERS[name] for name in _SUPPORTED.split()]
 FORWARDED = frozenset(_ALL) - {NUMBERS["STOP"]}
 
 PREEMPTION, TERMINATE_STEPS, SUSPEND_STEPS = 35, 36, 37
+# Tells an srun process to kill its tasks.
+ABORT_STEP = 35
+# Tells the launcher that the time limit is near. A process that has no handler yet ignores WINCH.
+NOTICE = NUMBERS["WINCH"]
 # Maps each signal that the launcher receives to the target and signal to forward. SIGTERM itself
 # has no entry, because it ends the job.
 ROUTES = {

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from frameworks.slurm.core import allocation, environment, ranges, values
+from frameworks.slurm.core import allocation, environment, ranges, step_options, values
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import GPU_OPTIONS
-from frameworks.slurm.core.options import Options, items
-from frameworks.slurm.core.script import IGNORED
+from frameworks.slurm.core.options import Options
 
-_UNBOUND = {"no", "none", "q", "quiet"}
-_BINDINGS = {"v", "verbose", "rank", "rank_ldom", "core", "thread", "socket", "ldom"}
+# The job's variables that a step gets if srun runs outside of the job, with `--jobid`. As in Slurm,
+# the other variables of a step come from the environment of srun.
+_ALWAYS = "JOB_ID JOBID JOB_NODELIST NODELIST JOB_PARTITION JOB_USER JOB_UID JOB_GID"
+_SIZES = "CPUS_ON_NODE GPUS_ON_NODE"
 
 
 class Task(NamedTuple):
@@ -21,12 +22,15 @@ class Task(NamedTuple):
     Attributes:
         node: The index of the task's node in the job.
         local_id: The task's rank on that node.
-        gpus: The indices of the task's GPUs among the node's GPUs, or None for all.
+        gpus: The indices of the task's GPUs among the node's GPUs, or None if neither the step nor
+            its job has asked for GPUs.
+        step_gpus: The same for all tasks of the step on that node.
     """
 
     node: int
     local_id: int
     gpus: list[int] | None
+    step_gpus: list[int]
 
 
 class Placement(NamedTuple):
@@ -48,7 +52,14 @@ class Step:
     """
 
     def __init__(self, options: Options, job: Variables) -> None:
-        self._job, self._options = job, dict(options)
+        inherited = ["distribution", "overcommit"]
+        if options.keys().isdisjoint(GPU_OPTIONS):
+            inherited += ["gpus-per-task", "gpu-bind"]
+            if "SLURM_NTASKS_PER_GPU" in job and "ntasks-per-gpu" not in options:
+                job = {"SLURM_GPU_BIND": f"single:{job['SLURM_NTASKS_PER_GPU']}"} | job
+        names = {name: f"SLURM_{name.upper().replace('-', '_')}" for name in inherited}
+        self._job = job
+        self._options = {name: job[key] for name, key in names.items() if key in job} | options
         self._hosts = job["SLURM_JOB_NODELIST"].split(",")
         self._sizes = {k: int(job.get(f"SLURM_{k.upper()}S_ON_NODE", 0)) for k in ("cpu", "gpu")}
         named = set(ranges.parse_hosts(options.get("nodelist", ""))) or set(self._hosts)
@@ -56,13 +67,12 @@ class Step:
             raise self._error(f"node {min(outside)} is not part of the job")
         named -= set(ranges.parse_hosts(options.get("exclude", "")))
         self._allowed = [node for node, host in enumerate(self._hosts) if host in named]
+        self._allowed = self._allowed[values.number(options, "relative") :]
         self._counts = self._task_counts()
         self._cpus = values.count(options, "cpus-per-task")
         if not self._cpus:
-            inherited = int(job.get("SLURM_CPUS_PER_TASK", 1))
-            self._cpus = inherited if inherited * self._counts[0] <= self._sizes["cpu"] else 1
-        if "SLURM_GPUS_PER_TASK" in job and options.keys().isdisjoint(GPU_OPTIONS):
-            self._options["gpus-per-task"] = job["SLURM_GPUS_PER_TASK"]
+            cpus = int(job.get("SLURM_CPUS_PER_TASK", 1))
+            self._cpus = cpus if cpus * self._counts[0] <= self._sizes["cpu"] else 1
         needs = self._needs(self._counts[0])
         if needs["cpu"] > self._sizes["cpu"]:
             raise self._error("More processors requested than permitted")
@@ -94,7 +104,8 @@ class Step:
     def _needs(self, tasks: int) -> dict[str, int]:
         gpus = allocation.gpu_count(self._options, len(self._counts), tasks)
         for_gpus = gpus * values.count(self._options, "cpus-per-gpu")
-        return {"cpu": max(tasks * self._cpus, for_gpus), "gpu": gpus}
+        for_tasks = (1 if "overcommit" in self._options else tasks) * self._cpus
+        return {"cpu": max(for_tasks, for_gpus), "gpu": gpus}
 
     def _memory(self, needs: dict[str, int]) -> int:
         # A step without a GPU option sees all the GPUs of its node.
@@ -121,23 +132,28 @@ class Step:
                     placement.slots.append(f"{node}:mem:{got['cpu'][0]}:{memory}")
                 placement.slots.extend(f"{node}:{kind}:{n}" for kind in got for n in got[kind])
                 for local_id in range(counts.pop(0)):
-                    placement.tasks.append(Task(node, local_id, self._share(got["gpu"], local_id)))
+                    placement.tasks.append(self._task(node, local_id, got["gpu"]))
                 if not counts:
+                    if size := step_options.plane_size(self._options):
+                        placement.tasks.sort(key=lambda task: task.local_id // size)
                     return placement
         return None
 
-    def _share(self, gpus: list[int], local_id: int) -> list[int] | None:
-        if per_task := values.gpus(self._options, "gpus-per-task")[1]:
-            return gpus[local_id * per_task :][:per_task]
-        if per_gpu := values.count(self._options, "ntasks-per-gpu"):
-            return [gpus[local_id // per_gpu]]
-        return gpus if self._options.keys() & GPU_OPTIONS else None
+    def _task(self, node: int, local_id: int, gpus: list[int]) -> Task:
+        if not gpus and self._options.keys().isdisjoint(GPU_OPTIONS):
+            gpus = list(range(int(self._job.get("step-gpus", self._sizes["gpu"]))))
+            if not gpus:
+                return Task(node, local_id, None, [])
+        if gpus and (bind := step_options.gpu_binding(self._options)):
+            return Task(node, local_id, [gpus[at % len(gpus)] for at in bind(local_id)], gpus)
+        return Task(node, local_id, gpus, gpus)
 
     def variables(self, number: int, tasks: list[Task], rank: int) -> Variables:
         """Return the environment variables that the task of `rank` adds to the job's variables."""
         task, nodes = tasks[rank], sorted({each.node for each in tasks})
         layout = ranges.counts_text(self._counts)
         found: dict[str, object] = {
+            "CPUS_ON_NODE": self._sizes["cpu"],
             "PROCID": rank,
             "LOCALID": task.local_id,
             "NODEID": nodes.index(task.node),
@@ -150,24 +166,17 @@ class Step:
         }
         if "cpus-per-task" in self._options:
             found["CPUS_PER_TASK"] = self._cpus
-        if "job-name" in self._options:
-            found["JOB_NAME"] = self._options["job-name"]
+        if self._options.keys() & {"cpus-per-task", "exact", "exclusive"}:
+            found["CPUS_ON_NODE"] = self._needs(self._counts[nodes.index(task.node)])["cpu"]
+        for name in self._options.keys() & {"job-name", "ntasks-per-node"}:
+            found[name.upper().replace("-", "_")] = self._options[name]
+        if "preserve-env" in self._options:
+            del found["NTASKS"], found["NPROCS"], found["NNODES"]
         own = {"SLURMD_NODENAME": self._hosts[task.node], environment.IN_STEP: str(number)}
         return environment.prefixed(found) | own
 
 
-def ineffective(options: Options) -> list[str]:
-    """Return the given srun options that are ignored. Raises SlurmError for a bad --cpu-bind."""
-    bindings = set(items(options.get("cpu-bind", "").lower())) - _UNBOUND
-    if any(each.removesuffix("s") not in _BINDINGS for each in bindings):
-        raise invalid("cpu-bind", options["cpu-bind"], "tasks cannot be bound; use none")
-    names = (*IGNORED, "cpu-bind") if bindings else IGNORED
-    return [f"--{name}={options[name]}" for name in names if name in options]
-
-
-def visible_gpus(devices: str | None, positions: list[int] | None) -> Variables:
-    """Narrow a node's `CUDA_VISIBLE_DEVICES` to a task's GPUs."""
-    if positions is None or not devices:
-        return {}
-    chosen = (name for at, name in enumerate(devices.split(",")) if at in positions)
-    return {"CUDA_VISIBLE_DEVICES": ",".join(chosen)}
+def seen_from_outside(job: Variables) -> Variables:
+    """Return the part of a job's description that applies to a step with `--jobid`."""
+    kept = {f"SLURM_{name}" for name in f"{_ALWAYS} {_SIZES}".split()}
+    return {k: v for k, v in job.items() if k in kept or not k.startswith("SLURM_")}

@@ -24,6 +24,13 @@ def count(options: Options, name: str) -> int:
     return int(text)
 
 
+def number(options: Options, name: str, bare: int = 0) -> int:
+    """Return the whole number in an option: 0 if it is absent, and `bare` if it is empty."""
+    if (text := options.get(name, "0")) and not is_number(text):
+        raise invalid(name, text, "must be a whole number that is not negative")
+    return int(text or bare)
+
+
 def node_range(options: Options) -> tuple[int, int]:
     """Return the bounds in `--nodes=MIN[-MAX]`, or zeros if the option is absent."""
     if (text := options.get("nodes")) is None:
@@ -49,14 +56,14 @@ def size_text(mb: int, unit: str = "") -> str:
     return f"{mb * 1024 // _KB[unit]}{unit}"
 
 
-def time_limit(text: str) -> int:
+def time_limit(text: str, option: str = "time") -> int:
     """Return the value of `--time` in seconds, or 0 for no limit."""
     if text.upper() in ("UNLIMITED", "INFINITE", "-1"):
         return 0
     days, has_days, clock = text.rpartition("-")
     parts = clock.split(":")
     if len(parts) > 3 or not all(map(is_number, [days, *parts] if has_days else parts)):
-        raise invalid("time", text, "must be M, M:S, H:M:S, D-H, D-H:M or D-H:M:S")
+        raise invalid(option, text, "must be M, M:S, H:M:S, D-H, D-H:M or D-H:M:S")
     units = (3600, 60, 1) if has_days or len(parts) == 3 else (60, 1)
     return int(days or 0) * 86400 + sum(int(p) * u for p, u in zip(parts, units, strict=False))
 

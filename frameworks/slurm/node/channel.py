@@ -17,7 +17,7 @@ from typing import Any
 from frameworks.slurm.core import environment
 
 # The limit on a message is high because a request carries a command line and an environment.
-_MAX_LINE = 32 * 2**20
+MAX_LINE = 32 * 2**20
 
 
 class Channel:
@@ -43,9 +43,18 @@ class Channel:
         kind, value = json.loads(line)
         return kind, value
 
+    def own_address(self) -> str:
+        """Return the IP address of this end."""
+        return str(self._writer.get_extra_info("sockname")[0]).removeprefix("::ffff:")
+
     def close(self) -> None:
         """Close the connection."""
         self._writer.close()
+
+
+async def over(connected: socket.socket) -> Channel:
+    """Return a channel over one end of a socket pair."""
+    return Channel(*await asyncio.open_connection(sock=connected, limit=MAX_LINE))
 
 
 def _context(sandbox: str, *, is_server: bool) -> ssl.SSLContext:
@@ -60,7 +69,7 @@ def _context(sandbox: str, *, is_server: bool) -> ssl.SSLContext:
 async def connect(sandbox: str, host: str, port: int) -> Channel:
     """Connect to another node."""
     tls = _context(sandbox, is_server=False)
-    return Channel(*await asyncio.open_connection(host, port, ssl=tls, limit=_MAX_LINE))
+    return Channel(*await asyncio.open_connection(host, port, ssl=tls, limit=MAX_LINE))
 
 
 async def listen(
@@ -83,4 +92,4 @@ async def listen(
     family = socket.AF_INET6 if has_both else socket.AF_INET
     listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_both)
     tls = _context(sandbox, is_server=True)
-    return await asyncio.start_server(serve, sock=listener, ssl=tls, limit=_MAX_LINE, backlog=1024)
+    return await asyncio.start_server(serve, sock=listener, ssl=tls, limit=MAX_LINE, backlog=1024)

@@ -21,24 +21,30 @@ from frameworks.slurm.node import channel, remote
 _GATHER_S, _JOIN_S, _RESOLVE_S, _RETRY_S = 300, 120, 10, 0.1
 
 
-def gather(task: Variables) -> tuple[list[str], str]:
-    """Wait until all nodes have connected to this leader node. Return their hosts and ports."""
+def gather(task: Variables) -> tuple[list[str], Variables]:
+    """Wait until all nodes have connected to this leader node.
+
+    Returns the hosts, with their `ports` and the `address` at which they have reached this node.
+    """
     try:
-        members = asyncio.run(_gather(task))
+        members, address = asyncio.run(_gather(task))
     except OSError as error:
         reason = error.strerror or f"some did not connect within {_GATHER_S} s"
         raise SlurmError(f"cannot join the nodes of the job: {reason}") from None
-    return [host for host, _ in members], ",".join(str(port) for _, port in members)
+    ports = ",".join(str(port) for _, port in members)
+    return [host for host, _ in members], {"ports": ports, "address": address}
 
 
-async def _gather(task: Variables) -> list[tuple[str, int]]:
+async def _gather(task: Variables) -> tuple[list[tuple[str, int]], str]:
     members, complete = {0: (task["HOST"], 0)}, asyncio.Event()
+    addresses = []
 
     async def register(member: channel.Channel) -> None:
         _, (attempt, rank, host, port) = await member.receive()
         # Ignore members of earlier attempts, which may survive on a partitioned agent.
         if attempt == task["MESOS_PY_ATTEMPT"]:
             members[rank] = host, port
+            addresses.append(member.own_address())
             await member.send("joined")
         if len(members) == int(task["MESOS_PY_INSTANCES"]):
             complete.set()
@@ -49,7 +55,7 @@ async def _gather(task: Variables) -> list[tuple[str, int]]:
     async with asyncio.timeout(_GATHER_S):
         await complete.wait()
     server.close()
-    return [members[rank] for rank in sorted(members)]
+    return [members[rank] for rank in sorted(members)], addresses[0]
 
 
 def serve(task: Variables) -> int:

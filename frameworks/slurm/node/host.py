@@ -9,6 +9,7 @@ import zlib
 from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.node import shells
 
 # The directory from which the `frameworks` package is imported.
 ROOT = os.path.abspath(__file__).rsplit("/", 4)[0]
@@ -35,6 +36,26 @@ def write_all(descriptor: int, data: bytes) -> None:
         data = data[os.write(descriptor, data) :]
 
 
+def read_input() -> bytes:
+    """Read from stdin, and return no bytes at its end or after an error. Call this in a thread."""
+    # A background job that reads its terminal then gets an error instead of being stopped.
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTIN])
+    try:
+        return os.read(0, 65536)
+    except OSError:
+        return b""
+
+
+def announce_stop(stream: int, name: str, node: str, cause: str) -> None:
+    """Write Slurm's line about a job or step that is being stopped."""
+    when = time.strftime("%Y-%m-%dT%H:%M:%S") + (f" DUE TO {cause}" if cause else "")
+    line = f"slurmstepd: error: *** {name} ON {node} CANCELLED AT {when} ***\n"
+    try:
+        write_all(stream, line.encode())
+    except OSError:
+        pass  # A full disk must not keep the processes from getting their signal.
+
+
 def own_variables() -> Variables:
     """Return this process's initial environment, without later changes by Python or libraries."""
     try:
@@ -51,9 +72,7 @@ def restore_variables(settings: Variables, task: Variables) -> Variables:
         del exported["TMPDIR"]
     if "login" in settings:
         exported = _login_variables(environment.visible(task)) | exported
-    found = environment.merge(task, exported)
-    if settings["commands"] not in found["PATH"].split(":"):
-        found["PATH"] = f"{settings['commands']}:{found['PATH']}"
+    found = shells.with_commands(environment.merge(task, exported), settings["commands"])
     return found | {"PWD": settings["chdir"]}
 
 
@@ -87,12 +106,12 @@ def enter(directory: str) -> None:
         raise SlurmError(f"cannot enter {directory}: {error.strerror}") from None
 
 
-def open_output(pattern: str, variables: Variables, mode: str) -> int:
-    """Open the output file for a name pattern. O_APPEND lets several tasks share the file."""
+def open_stream(pattern: str, variables: Variables, mode: str) -> int:
+    """Open the file for a name pattern to read, append or truncate. Tasks may share the file."""
     path = file_names.path_of(pattern, variables, os.getcwd())
     flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | (os.O_TRUNC if mode == "truncate" else 0)
     try:
-        return os.open(path, flags, 0o666)
+        return os.open(path, os.O_RDONLY if mode == "read" else flags, 0o666)
     except OSError as error:
         raise SlurmError(f"cannot open {path}: {error.strerror}") from None
 

@@ -1,4 +1,4 @@
-"""The main process of every sbatch job. It starts the script, and routes signals as Slurm does."""
+"""The main process of every job. It starts the script, and routes signals as Slurm does."""
 
 import os
 import signal
@@ -8,22 +8,30 @@ import time
 from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import OutOfMemory, SlurmError
-from frameworks.slurm.node import host, memory
+from frameworks.slurm.node import host, limits, memory, shells
 from frameworks.slurm.node.registry import Registry
 
 _STOPS = {signal.SIGTERM, signals.PREEMPTION}
-_AWAITED = {*signals.ROUTES, *_STOPS, signal.SIGCHLD}
+_AWAITED = {*signals.ROUTES, *_STOPS, signals.NOTICE, signal.SIGCHLD}
 # How long a preempted job has to save its work between its `--signal` and SIGTERM. This time is
 # part of the grace period.
 _CHECKPOINT_S = 25
 _POLL_S = 0.02
+# How long an srun outside of the job has to fetch the last output of its step.
+_FLUSH_S = 5
+# The job of an srun ends if srun has not connected after this time.
+_UNCLAIMED_S = 120
+# A stop signal this close to the announced time limit is put down to the limit.
+_LIMIT_MARGIN_S = 5
 
 
 class _Supervisor:
     """The supervisor of a batch script, which forwards signals and waits for the script to exit."""
 
-    def __init__(self, shell: int, registry: Registry, notice: int) -> None:
-        self._shell, self._registry, self._notice = shell, registry, notice
+    def __init__(self, shell: int, registry: Registry, settings: Variables, stderr: int) -> None:
+        self._shell, self._registry, self._settings = shell, registry, settings
+        self._stderr, self._limit_s = stderr, float("inf")
+        self._notice = int(settings.get("signal", signals.TERMINATE_STEPS))
         self._is_stopping = False
         self._terminate_at_s: float | None = None
 
@@ -40,6 +48,9 @@ class _Supervisor:
             self._registry.steps() or (self._is_stopping and host.send(-self._shell, 0))
         ):
             self._handle_signal(_POLL_S)
+        deadline_s = time.monotonic() + _FLUSH_S
+        while time.monotonic() < deadline_s and self._registry.has_sessions():
+            self._handle_signal(_POLL_S)
         host.kill_remains(self._shell)
         return code
 
@@ -48,7 +59,12 @@ class _Supervisor:
         number = received.si_signo if received else 0
         if number in signals.ROUTES:
             self._send(*signals.ROUTES[number])
+        elif number == signals.NOTICE:
+            self._limit_s = time.monotonic() + float(self._settings.get("notice", "inf"))
+            if "signal" in self._settings:
+                self._send(*signals.ROUTES[self._notice])
         elif number in _STOPS and not self._is_stopping:
+            self._announce(number)
             self._is_stopping, self._terminate_at_s = True, time.monotonic()
             if number == signals.PREEMPTION and self._send(*signals.ROUTES[self._notice]):
                 self._terminate_at_s += _CHECKPOINT_S
@@ -56,6 +72,14 @@ class _Supervisor:
             self._terminate_at_s = None
             self._send(signals.EVERYTHING, signal.SIGCONT)
             self._send(signals.EVERYTHING, signal.SIGTERM)
+
+    def _announce(self, number: int) -> None:
+        # A process with both signals pending takes SIGTERM first.
+        is_due = signals.NOTICE in signal.sigpending()
+        is_due |= abs(time.monotonic() - self._limit_s) < _LIMIT_MARGIN_S
+        cause = "PREEMPTION" if number == signals.PREEMPTION else "TIME LIMIT" if is_due else ""
+        name, node = f"JOB {self._settings['SLURM_JOB_ID']}", self._settings["SLURMD_NODENAME"]
+        host.announce_stop(self._stderr, name, node, cause)
 
     def _send(self, target: str, number: int) -> bool:
         """Signal the job's srun steps, the script's shell or both, depending on `target`.
@@ -88,39 +112,70 @@ def _script_command(path: str, settings: Variables) -> list[str]:
     except OSError:
         pass
     interpreter = os.fsdecode(host.read(path)[2:].partition(b"\n")[0]).strip().split(None, 1)
+    interpreter = shells.for_script(interpreter, settings["commands"])
     count = sum(name.startswith("argument") for name in settings)
     return [*interpreter, path, *(settings[f"argument{n}"] for n in range(count))]
+
+
+def _start_script(task: Variables, settings: Variables, variables: Variables) -> tuple[int, int]:
+    """Start the batch script, and return its PID and its stderr."""
+    argv = _script_command(f"{task['MESOS_SANDBOX']}/{environment.SCRIPT_FILE}", settings)
+    host.enter(settings["chdir"])
+    files = [host.open_stream(settings.get("input", os.devnull), variables, "read")]
+    for pattern in file_names.patterns(settings):
+        files.append(host.open_stream(pattern, variables, settings["open-mode"]))
+    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    if not (shell := host.fork(files)):
+        limits.apply(settings.get("limits", ""))
+        host.execute(argv, variables | {"ENVIRONMENT": "BATCH", "HOSTNAME": task["HOST"]})
+    return shell, files[2]
+
+
+def _start_holder(registry: Registry, command: str) -> int:
+    """Start the process that takes the script's place for salloc or srun, and return its PID."""
+    import select
+
+    released = registry.open_release()
+    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    if not (pid := host.fork([])):
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        while not select.select([released], [], [], _UNCLAIMED_S)[0]:
+            if command == "srun" and not registry.has_sessions():
+                registry.release(1)
+        os._exit(os.read(released, 1)[0])
+    return pid
 
 
 def _run(task: Variables) -> int:
     sandbox = task["MESOS_SANDBOX"]
     settings = environment.unpack(host.read(f"{sandbox}/{environment.SETTINGS_FILE}"))
-    hosts, for_steps = [task["HOST"]], {"open-mode": settings["open-mode"]}
+    hosts, for_steps = [task["HOST"]], Variables()
     os.umask(int(settings["umask"]))
     if settings["SLURM_JOB_NUM_NODES"] != "1":
         from frameworks.slurm.node import gang
 
         if task["MESOS_PY_INSTANCE"] != "0":
             return gang.serve(task)
-        hosts, for_steps["ports"] = gang.gather(task)
-    job = environment.of_job(settings, task, hosts)
+        hosts, for_steps = gang.gather(task)
+    job = environment.of_job(settings, task, hosts) | environment.of_gpus(task, None, None)
     job |= {"SLURM_JOB_UID": str(os.getuid()), "SLURM_JOB_GID": str(os.getgid())}
-    registry = Registry(sandbox)
+    job[environment.JOB_DIRECTORY] = sandbox
+    for_steps |= {name: settings[name] for name in ("open-mode", "step-gpus") if name in settings}
     for_steps |= {"gpus": task.get("CUDA_VISIBLE_DEVICES", ""), "mem": task["MESOS_TASK_MEM"]}
-    registry.save_job(job | for_steps)
-    variables = host.restore_variables(settings, task) | job
-    variables |= {environment.JOB_DIRECTORY: sandbox, "ENVIRONMENT": "BATCH", "HOSTNAME": hosts[0]}
-    argv = _script_command(f"{sandbox}/{environment.SCRIPT_FILE}", settings)
-    host.enter(settings["chdir"])
-    files = [host.open_output(p, job, settings["open-mode"]) for p in file_names.patterns(settings)]
-    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
-    if not (shell := host.fork([os.open(os.devnull, os.O_RDONLY), *files])):
-        host.execute(argv, variables)
-    code = _Supervisor(shell, registry, int(settings.get("signal", signals.TERMINATE_STEPS))).run()
+    for_steps["gpu-ids"] = task.get("MESOS_PY_DEVICES_GPUS", "")
+    variables, registry = host.restore_variables(settings, task) | job, Registry(sandbox)
+    shells.save_profile(sandbox, job | {"PATH": variables["PATH"]}, settings["chdir"])
+    if "holder" in settings:
+        shell, stderr = _start_holder(registry, settings["holder"]), 2
+        registry.save_job(job | for_steps)
+    else:
+        registry.save_job(job | for_steps)
+        shell, stderr = _start_script(task, settings, variables)
+    code = _Supervisor(shell, registry, settings | job, stderr).run()
     # Check for OOM kills even after exit code 0, because scripts usually outlive a killed program.
     if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]):
         reason = f"Out of memory: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
-        host.write_all(files[1], f"slurmstepd: error: {reason}\n".encode())
+        host.write_all(stderr, f"slurmstepd: error: {reason}\n".encode())
         raise OutOfMemory(reason)
     return code
 
@@ -147,8 +202,8 @@ def main() -> None:
     """Run the job's script, and exit with the script's exit code or signal."""
     # Block the signals that are forwarded later. SIGTERM stays unblocked, so that a stop request
     # kills this process if the script has not started yet.
-    signal.pthread_sigmask(signal.SIG_BLOCK, signals.ROUTES)
-    for number in signals.ROUTES:
+    signal.pthread_sigmask(signal.SIG_BLOCK, forwarded := (*signals.ROUTES, signals.NOTICE))
+    for number in forwarded:
         # Install a no-op handler, because the agent looks for a process with a handler when it
         # delivers a signal.
         signal.signal(number, lambda *_: None)

@@ -7,6 +7,7 @@ ends, so a killed srun frees its slots.
 
 import fcntl
 import os
+import time
 
 from frameworks.slurm.core import environment
 from frameworks.slurm.core.errors import SlurmError
@@ -18,18 +19,51 @@ class Registry:
 
     def __init__(self, sandbox: str) -> None:
         self._job, self._steps = f"{sandbox}/slurm_job", f"{sandbox}/slurm_steps"
-        self._counter = -1
+        self._sandbox, self._counter = sandbox, -1
+        self._release, self._sessions = f"{sandbox}/slurm_release", f"{sandbox}/slurm_sessions"
 
     def save_job(self, job: environment.Variables) -> None:
         """Store what srun needs to know about the job."""
-        with open(self._job, "wb") as file:
+        with open(draft := f"{self._job}.{os.getpid()}", "wb") as file:
             file.write(environment.pack(job))
+        os.replace(draft, self._job)
+
+    def has_job(self) -> bool:
+        """Return whether this is the first node of a job that is ready for steps."""
+        return os.path.exists(self._job)
 
     def job(self) -> environment.Variables:
         """Return what `save_job` has stored."""
-        if not os.path.exists(self._job):
-            raise SlurmError("steps can start only on the first node of a running job")
         return environment.unpack(host.read(self._job))
+
+    def wait_for_job(self) -> None:
+        """Wait until the launcher has connected the job's nodes. Raises SlurmError."""
+        if not os.path.exists(f"{self._sandbox}/{environment.SETTINGS_FILE}"):
+            raise SlurmError("the job is not from sbatch, salloc or srun; use `mesos-py exec`")
+        while not self.has_job():
+            time.sleep(0.02)
+
+    def open_release(self) -> int:
+        """Return a descriptor from which the exit code of `release` can be read."""
+        os.mkfifo(self._release, 0o600)
+        return os.open(self._release, os.O_RDWR)
+
+    def release(self, code: int) -> None:
+        """End a job that has no script."""
+        os.write(os.open(self._release, os.O_RDWR), bytes([code]))
+
+    def add_session(self) -> None:
+        """Register this process as the `session` of an srun outside of the job."""
+        fcntl.lockf(os.open(self._sessions, os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_SH)
+
+    def has_sessions(self) -> bool:
+        """Return whether a process that has called `add_session` is running."""
+        try:
+            with open(self._sessions, "r+b") as file:
+                fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            return not isinstance(error, FileNotFoundError)
+        return False
 
     def steps(self) -> dict[int, list[str]]:
         """Return the resources that each running step holds, by the PID of its srun."""

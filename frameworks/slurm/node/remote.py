@@ -1,99 +1,80 @@
-"""A task on another node of the job, and the local process that stands in for it.
-
-The stand-in behaves like ssh: it relays the task's streams, signals and exit status. srun can
-therefore treat all tasks as its children. If the stand-in dies, the task is killed.
-"""
+"""Run a task for a `stand_in` process, which is usually on another host."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import signal
+import termios
+import tty
 from base64 import b64decode, b64encode
 from typing import Any
 
-from frameworks.slurm.core import environment, signals, steps
+from frameworks.slurm.core import environment, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.node import channel, host
+from frameworks.slurm.node import channel, host, limits, link
 
+Peer = channel.Channel | link.Link
+Request = dict[str, Any]
 _CHUNK = 65536
 
 
-def stand_in(port: int, argv: list[str], variables: Variables, gpus: list[int] | None) -> None:
-    """Run a task on the remote node that `variables` names, and exit with the task's status.
-
-    Raises OSError.
-    """
-    # Close the other tasks' pipes, which this process inherited because it does not call exec.
-    for name in os.listdir("/proc/self/fd"):
-        os.closerange(max(3, int(name)), int(name) + 1)
-    request = {"argv": argv, "variables": variables, "gpus": gpus, "directory": os.getcwd()}
-    request["umask"] = str(os.umask(0))
-    # Avoid asyncio.run, which would wait for the thread that reads stdin.
-    host.exit_like(asyncio.new_event_loop().run_until_complete(_relay(port, request)))
-
-
-async def _relay(port: int, request: dict[str, Any]) -> int:
-    variables, loop = request["variables"], asyncio.get_running_loop()
-    node = await channel.connect(
-        variables[environment.JOB_DIRECTORY], variables["SLURMD_NODENAME"], port
-    )
-    await node.send("run", request)
-    relayed = {n: n for n in signals.FORWARDED} | {signals.SUSPEND_STEPS: signal.SIGSTOP}
-    for received, sent in relayed.items():
-        loop.add_signal_handler(received, node.post, "signal", sent)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    while True:
-        kind, value = await node.receive()
-        if kind == "exit":
-            return int(value)
-        if kind == "read":
-            reading = loop.run_in_executor(None, _read_input)
-            reading.add_done_callback(lambda done: node.post("input", done.result()))
-        else:
-            await asyncio.to_thread(host.write_all, value[0], b64decode(value[1]))
-
-
-def _read_input() -> str:
-    try:
-        return b64encode(os.read(0, _CHUNK)).decode()
-    except OSError:
-        return ""
-
-
-def _variables_here(request: dict[str, Any], task: Variables) -> Variables:
+def _variables_here(request: Request, task: Variables) -> Variables:
     """Return a task's environment, with this node's sandbox, GPUs and temporary directory."""
     given: Variables = request["variables"]
     found = environment.merge(task, given) | {environment.JOB_DIRECTORY: task["MESOS_SANDBOX"]}
     if not os.path.isdir(given.get("TMPDIR", "/")):
         found["TMPDIR"] = task.get("TMPDIR", "/tmp")
-    return found | steps.visible_gpus(task.get("CUDA_VISIBLE_DEVICES"), request["gpus"])
+    if "gpus" in request:
+        return environment.for_step(found, task, request["gpus"], request["step-gpus"])
+    return found
 
 
-def _start(request: dict[str, Any], task: Variables) -> tuple[int, list[int]]:
-    """Start a task, and return its PID and this process's ends of its stdio pipes."""
-    theirs, ours = map(list, zip(os.pipe(), os.pipe()[::-1], os.pipe()[::-1], strict=True))
+def _open_terminal(request: Request) -> tuple[list[int], list[int]]:
+    ours, theirs = os.openpty()
+    termios.tcsetwinsize(ours, request["window"])
+    if "raw" in request:
+        modes = termios.tcgetattr(theirs)
+        modes[tty.IFLAG] = modes[tty.LFLAG] = 0
+        termios.tcsetattr(theirs, termios.TCSANOW, modes)
+    return [theirs], [os.dup(ours), ours]
+
+
+def _start(request: Request, task: Variables) -> tuple[int, list[int]]:
+    """Start a task, and return its PID and this process's ends of its input and outputs."""
+    if request["window"]:
+        theirs, ours = _open_terminal(request)
+    else:
+        theirs, ours = map(list, zip(os.pipe(), os.pipe()[::-1], os.pipe()[::-1], strict=True))
     # Block signals around the fork, because the child has this process's handlers until its exec.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals.FORWARDED)
-    if not (pid := host.fork(theirs)):
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, {*signals.FORWARDED, signals.ABORT_STEP})
+    if not (pid := os.fork() if request["window"] else host.fork(theirs)):
         try:
+            if request["window"]:
+                os.login_tty(theirs[0])
+            signal.signal(signals.ABORT_STEP, signal.SIG_DFL)
             os.umask(int(request["umask"]))
             host.enter(request["directory"])
+            limits.apply(request["limits"])
             host.execute(request["argv"], _variables_here(request, task))
         except SlurmError as error:
             host.write_all(2, os.fsencode(f"slurmstepd: error: {error}\n"))
         finally:
             os._exit(1)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    for unused, kept in zip(theirs, ours, strict=True):
+    for unused in theirs:
         os.close(unused)
+    for kept in ours:
         os.set_blocking(kept, False)
     return pid, ours
 
 
-async def run_task(leader: channel.Channel, task: Variables) -> None:
-    """Run one task for a `stand_in` process on the leader node, until that process disconnects."""
+async def run_task(leader: Peer, task: Variables, abort: int = signal.SIGKILL) -> int:
+    """Run one task until its stand-in says "close" or disconnects, and return its exit code.
+
+    A task that is still running at that time gets the signal `abort`.
+    """
     pid, (stdin, *outputs) = _start((await leader.receive())[1], task)
     chunks: asyncio.Queue[bytes] = asyncio.Queue()
     ended = asyncio.create_task(_wait(pid))
@@ -102,19 +83,24 @@ async def run_task(leader: channel.Channel, task: Variables) -> None:
         asyncio.create_task(_report(leader, outputs, ended)),
     ]
     try:
-        while True:
-            kind, value = await leader.receive()
+        while (message := await leader.receive())[0] != "close":
+            kind, value = message
             if kind == "input":
                 chunks.put_nowait(b64decode(value))
+            elif kind == "window":
+                termios.tcsetwinsize(outputs[0], value)
             elif not ended.done():
                 host.send(-pid, value)
     finally:
-        if not ended.done():
-            host.send(-pid, signal.SIGKILL)
-        await ended
+        if not ended.done() and not host.send(-pid, abort):
+            host.send(pid, abort)
         for each in helpers:
             each.cancel()
         await asyncio.gather(*helpers, return_exceptions=True)
+        for pipe in outputs:
+            os.close(pipe)
+        await ended
+    return ended.result()
 
 
 async def _wait(pid: int) -> int:
@@ -126,8 +112,8 @@ async def _wait(pid: int) -> int:
     return code
 
 
-async def _feed(leader: channel.Channel, stdin: int, chunks: asyncio.Queue[bytes]) -> None:
-    """Copy input from the leader node to the task's stdin.
+async def _feed(leader: Peer, stdin: int, chunks: asyncio.Queue[bytes]) -> None:
+    """Copy input from the stand-in to the task's stdin.
 
     Request one chunk at a time, so that unread input cannot delay a signal on the same connection.
     """
@@ -149,13 +135,13 @@ async def _feed(leader: channel.Channel, stdin: int, chunks: asyncio.Queue[bytes
         os.close(stdin)
 
 
-async def _report(leader: channel.Channel, outputs: list[int], ended: asyncio.Task[int]) -> None:
+async def _report(leader: Peer, outputs: list[int], ended: asyncio.Task[int]) -> None:
     await asyncio.gather(*(_copy(leader, n, pipe, ended) for n, pipe in enumerate(outputs, 1)))
-    await leader.send("exit", await ended)
+    await leader.send("exit", await asyncio.shield(ended))
 
 
-async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.Task[int]) -> None:
-    """Forward a task's output from `pipe` to the leader node.
+async def _copy(leader: Peer, stream: int, pipe: int, ended: asyncio.Task[int]) -> None:
+    """Forward a task's output from `pipe` to the stand-in.
 
     Stop at EOF, or when the task has exited and the pipe is empty.
     """
@@ -173,6 +159,8 @@ async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.
                 await changed.wait()
                 loop.remove_reader(pipe)
                 continue
+            except OSError:
+                return  # A terminal reports its end as an error.
             if not data:
                 return
             await leader.send("output", (stream, b64encode(data).decode()))
@@ -180,4 +168,3 @@ async def _copy(leader: channel.Channel, stream: int, pipe: int, ended: asyncio.
             await asyncio.sleep(0)
     finally:
         loop.remove_reader(pipe)
-        os.close(pipe)

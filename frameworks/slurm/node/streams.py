@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import sys
 import threading
 
+from frameworks.slurm.core import step_options
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
 
-_CHUNK = 65536
+_CHUNK, _SEARCHED = 65536, 4096
+# What MPICH and Open MPI print if they find no launcher.
+_MPI_FAILURE = re.compile(rb"MPI_Init|internal_Init|MPIR_pmi_init")
 
 
 class Streams:
@@ -29,19 +33,33 @@ class Streams:
         self._copiers: list[threading.Thread] = []
         self._ended, self._end = os.pipe()
         self._writing, self._is_complete = threading.Lock(), True
-        by_line = "label" in options or (len(tasks) > 1 and "unbuffered" not in options)
+        self._is_raw = "unbuffered" in options and "label" not in options
+        self.saw_mpi_failure = False
+        is_piped = "label" in options or len(tasks) > 1
         patterns = options.get("output"), options.get("error") or options.get("output")
         for rank, variables in enumerate(tasks):
-            own = [0]
-            if len(tasks) > 1:
-                own[0], feed = os.pipe()
-                self._inputs.append(feed)
+            if "pty" in options:
+                self.of_tasks.append([os.open(os.devnull, os.O_RDWR)] * 3 if rank else [0, 1, 2])
+                continue
+            own = [self._input(options, variables, len(tasks))]
             label = f"{rank:{len(str(len(tasks) - 1))}}: " if "label" in options else ""
             for target, pattern in enumerate(patterns, 1):
-                if pattern:
-                    target = host.open_output(pattern, variables, options["open-mode"])
-                own.append(self._by_line(target, label.encode()) if by_line else target)
+                if pattern and pattern.lower() != "all":
+                    target = host.open_stream(pattern, variables, options["open-mode"])
+                own.append(self._by_line(target, label.encode()) if is_piped else target)
             self.of_tasks.append(own)
+
+    def _input(self, options: Options, variables: Variables, tasks: int) -> int:
+        if not step_options.reads_stdin(options):
+            return host.open_stream(options["input"], variables, "read")
+        if options.get("input", "all").lower() not in ("all", variables["SLURM_PROCID"]):
+            return os.open(os.devnull, os.O_RDONLY)
+        # A task is in a background process group, which cannot read a terminal.
+        if tasks == 1 and not os.isatty(0):
+            return 0
+        source, feed = os.pipe()
+        self._inputs.append(feed)
+        return source
 
     def start(self) -> None:
         """Start the threads that copy input and output. Call this after forking all tasks."""
@@ -74,8 +92,9 @@ class Streams:
         try:
             while source in dict(poll.poll()) and (data := os.read(source, _CHUNK)):
                 lines, newline, rest = (rest + data).rpartition(b"\n")
+                self.saw_mpi_failure |= bool(_MPI_FAILURE.search(lines, 0, _SEARCHED))
                 self._write(target, label, lines + newline)
-                if len(rest) >= _CHUNK:
+                if self._is_raw or len(rest) >= _CHUNK:
                     self._write(target, label, rest)
                     rest = b""
             self._write(target, label, rest)
@@ -94,7 +113,7 @@ class Streams:
 
     def _broadcast(self) -> None:
         try:
-            while self._inputs and (data := os.read(0, _CHUNK)):
+            while self._inputs and (data := host.read_input()):
                 for feed in list(self._inputs):
                     try:
                         host.write_all(feed, data)

@@ -1,0 +1,93 @@
+"""Supervise the tasks of a step: forward signals, enforce deadlines and collect exit codes."""
+
+from __future__ import annotations
+
+import math
+import signal
+import sys
+import time
+from collections.abc import Callable
+
+from frameworks.slurm.core import signals, values
+from frameworks.slurm.core.environment import Variables
+from frameworks.slurm.core.options import Options
+from frameworks.slurm.node import host
+
+AWAITED = {
+    *signals.FORWARDED,
+    *(signals.SUSPEND_STEPS, signals.ABORT_STEP, signal.SIGWINCH, signal.SIGCHLD),
+}
+# The other ranks would wait forever for a rank that has failed. They get this long to print why.
+_MPI_FAILURE_S = 5
+
+
+class RunningStep:
+    """The child processes of one srun call. `tasks` has the environment of each rank."""
+
+    def __init__(self, options: Options, tasks: list[Variables]) -> None:
+        self._options, self._tasks = options, tasks
+        self._ranks: dict[int, int] = {}
+        self._stand_ins: set[int] = set()
+        self._codes: dict[int, int] = {}
+        self._kill_s = math.inf
+
+    def add(self, pid: int, *, is_stand_in: bool) -> None:
+        """Add the process of the next rank."""
+        self._ranks[pid] = len(self._ranks)
+        if is_stand_in:
+            self._stand_ins.add(pid)
+
+    def send(self, number: int) -> None:
+        """Signal the tasks that are still running."""
+        for pid in self._ranks:
+            suspends = number == signals.SUSPEND_STEPS and pid not in self._stand_ins
+            host.send(-pid, signal.SIGSTOP if suspends else number)
+
+    def wait(self, poll_mpi: Callable[[], int | None] | None) -> int:
+        """Wait for all tasks, and return the step's exit code.
+
+        `poll_mpi` returns the exit code of the step's MPI launcher, or None while it runs.
+        """
+        limit_s = time.monotonic() + (values.time_limit(self._options.get("time", "0")) or math.inf)
+        while self._ranks:
+            left_s = min(limit_s, self._kill_s) - time.monotonic()
+            received = signal.sigtimedwait(AWAITED, max(0, min(left_s, 3600)))
+            number = received.si_signo if received else signal.SIGCHLD
+            if number == signal.SIGCHLD:
+                self._reap(is_mpi=poll_mpi is not None)
+            elif number in AWAITED and (number != signal.SIGWINCH or "pty" in self._options):
+                self.send(signal.SIGKILL if number == signals.ABORT_STEP else number)
+            if poll_mpi and poll_mpi() is not None:
+                self._kill_after(1)
+            if self._ranks and time.monotonic() >= limit_s:
+                own, limit_s = self._tasks[0], math.inf
+                name = f"STEP {own['SLURM_JOB_ID']}.{own['SLURM_STEP_ID']}"
+                host.announce_stop(2, name, own["SLURMD_NODENAME"], "TIME LIMIT")
+                self.send(signal.SIGTERM)
+                self._kill_after(signals.KILL_WAIT_S)
+            if time.monotonic() >= self._kill_s:
+                self._kill_s = math.inf
+                self.send(signal.SIGKILL)
+        return max(code if code >= 0 else 128 - code for code in self._codes.values())
+
+    def _reap(self, *, is_mpi: bool) -> None:
+        for pid in list(self._ranks):
+            if (code := host.exit_code(pid)) is None:
+                continue
+            self._codes[self._ranks.pop(pid)] = code
+            host.kill_remains(pid)
+            self._kill_after(values.number(self._options, "wait") or math.inf)
+            kills = self._options.get("kill-on-bad-exit")
+            if code and kills != "0" and (is_mpi or kills is not None):
+                self._kill_after(_MPI_FAILURE_S if kills is None else 0)
+
+    def _kill_after(self, seconds: float) -> None:
+        self._kill_s = min(self._kill_s, time.monotonic() + seconds)
+
+    def report(self) -> None:
+        """Print a line for each task that has failed."""
+        for rank, code in sorted(self._codes.items()):
+            if code:
+                how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)
+                node = self._tasks[rank]["SLURMD_NODENAME"]
+                sys.stderr.write(f"srun: error: {node}: task {rank}: {how}\n")
