@@ -186,6 +186,8 @@ def run(master: str | None, **options: Any) -> None:
     all with --scheduling shared. If a rank, proxy, agent or the launcher fails, the whole job is
     terminated.
 
+    In a job of sbatch, salloc or srun, the ranks run as a step on that job's resources.
+
     Exits with the code of the first failed rank (128+N for signal N), 4 if the job was revoked or
     lost a proxy or agent, 5 if it exceeds the cluster or a limit of its role, 124 after
     --timeout or --time-limit, or 130 after Ctrl-C.
@@ -197,6 +199,7 @@ def run(master: str | None, **options: Any) -> None:
     from mesos_py.security.defaults import default_master
     from mesos_py.telemetry import logs
 
+    _run_in_job(options)
     settings = build_settings(master or default_master(), options)
     if options["beyond"]:
         text = "--beyond-guarantee has no effect, because any job may exceed its guarantee"
@@ -212,6 +215,19 @@ def run(master: str | None, **options: Any) -> None:
     ):
         code = asyncio.run(go())
     click.get_current_context().exit(code)
+
+
+def _run_in_job(options: dict[str, Any]) -> None:
+    """Run the ranks in the caller's Slurm job and exit, if there is a job that can hold them."""
+    from frameworks.mpi import in_job
+
+    if number := in_job.number():
+        context, typed = click.get_current_context(), click.core.ParameterSource.COMMANDLINE
+        given = {name for name in context.params if context.get_parameter_source(name) == typed}
+        if not (obstacle := in_job.obstacle(options, given)):
+            context.exit(in_job.run(options, given, parse_env(options["env"])))
+        text = f"asking for resources outside of job {number}: {obstacle}"
+        click.echo(f"mesos-py mpi: warning: {text}", err=True)
 
 
 def build_settings(master: str, options: dict[str, Any]) -> Settings:

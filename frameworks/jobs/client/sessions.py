@@ -32,7 +32,9 @@ class SessionCalls(Connection):
         tasks = self._repeat(lambda: self._operator.tasks(task_id=task_id))
         # Another framework could reuse the ID to get the caller's input.
         if len(tasks) != 1:
-            raise NotFound("task", task_id, "several frameworks use this ID" if tasks else "")
+            raise NotFound(
+                "task", task_id, "several frameworks use this ID" if tasks else "not found"
+            )
         return sessions.run_session(
             self._operator,
             tasks[0],

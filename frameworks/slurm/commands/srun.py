@@ -69,6 +69,8 @@ def run(given: Options, argv: list[str]) -> int:
     is_step = bool(current) or "jobid" in given
     preset = defaults.read("SLURM", own)
     options = {k: v for k, v in preset.items() if not (is_step and k in _FOR_NEW_JOBS)} | given
+    if own.pop("MESOS_PY_SLURM_BRACKETS", ""):
+        options["label-format"] = "[{}] "  # The labels of `mesos-py mpi run`.
     step_options.check(options, argv)
     environment.select(options.get("export", "ALL"), {})
     ignored = list(job_options.ignored(options, is_step=is_step).values())
@@ -79,8 +81,6 @@ def run(given: Options, argv: list[str]) -> int:
         complain("srun", warning, "warning")
     if not is_step:
         return _run_in_new_job(options, argv, own)
-    if "test-only" in options:
-        raise SlurmError("option '--test-only' is not supported inside a job")
     if is_local and "jobid" not in options:
         return step.run(options, argv, own)
     return _run_in_other_job(options.get("jobid", current), options, argv, own)

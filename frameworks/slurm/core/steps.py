@@ -62,7 +62,10 @@ class Step:
         self._options = {name: job[key] for name, key in names.items() if key in job} | options
         self._hosts = job["SLURM_JOB_NODELIST"].split(",")
         self._sizes = {k: int(job.get(f"SLURM_{k.upper()}S_ON_NODE", 0)) for k in ("cpu", "gpu")}
-        named = set(ranges.parse_hosts(options.get("nodelist", ""))) or set(self._hosts)
+        # Open MPI drops the domain from host names.
+        full = {h.partition(".")[0]: h for h in self._hosts} | {h: h for h in self._hosts}
+        given = ranges.parse_hosts(options.get("nodelist", "")) or self._hosts
+        named = {full.get(name, name) for name in given}
         if outside := named - set(self._hosts):
             raise self._error(f"node {min(outside)} is not part of the job")
         named -= set(ranges.parse_hosts(options.get("exclude", "")))

@@ -51,6 +51,7 @@ class _Supervisor:
         deadline_s = time.monotonic() + _FLUSH_S
         while time.monotonic() < deadline_s and self._registry.has_sessions():
             self._handle_signal(_POLL_S)
+        self._registry.end_job()
         host.kill_remains(self._shell)
         return code
 
@@ -160,7 +161,7 @@ def _run(task: Variables) -> int:
     job = environment.of_job(settings, task, hosts) | environment.of_gpus(task, None, None)
     job |= {"SLURM_JOB_UID": str(os.getuid()), "SLURM_JOB_GID": str(os.getgid())}
     job[environment.JOB_DIRECTORY] = sandbox
-    for_steps |= {name: settings[name] for name in ("open-mode", "step-gpus") if name in settings}
+    for_steps |= {k: v for k, v in settings.items() if k in ("open-mode", "step-gpus", "commands")}
     for_steps |= {"gpus": task.get("CUDA_VISIBLE_DEVICES", ""), "mem": task["MESOS_TASK_MEM"]}
     for_steps["gpu-ids"] = task.get("MESOS_PY_DEVICES_GPUS", "")
     variables, registry = host.restore_variables(settings, task) | job, Registry(sandbox)

@@ -28,6 +28,11 @@ class Registry:
             file.write(environment.pack(job))
         os.replace(draft, self._job)
 
+    def end_job(self) -> None:
+        """Tell the job's sessions that the launcher is about to exit."""
+        if os.path.exists(self._sessions):
+            os.unlink(self._job)
+
     def has_job(self) -> bool:
         """Return whether this is the first node of a job that is ready for steps."""
         return os.path.exists(self._job)

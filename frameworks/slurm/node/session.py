@@ -20,8 +20,11 @@ from frameworks.slurm.node import host
 from frameworks.slurm.node.registry import Registry
 
 
-async def _serve(listener: socket.socket, task: Variables) -> int:
-    """Run the client's command, and return its exit code. Kill it if the client stays away."""
+async def _serve(listener: socket.socket, task: Variables, registry: Registry) -> int:
+    """Run the client's command, and return its exit code.
+
+    The command is killed if the client stays away or the job ends.
+    """
     import asyncio
 
     from frameworks.slurm.node import channel, link, remote
@@ -32,10 +35,10 @@ async def _serve(listener: socket.socket, task: Variables) -> int:
     )
     running = asyncio.create_task(remote.run_task(client, task, signals.ABORT_STEP))
     seen_s = time.monotonic()
-    while not (await asyncio.wait([running], timeout=link.HEARTBEAT_S))[0]:
+    while not (await asyncio.wait([running], timeout=1))[0]:
         if client.channel is not None:
             seen_s = time.monotonic()
-        elif time.monotonic() - seen_s > link.OUTAGE_S:
+        if time.monotonic() - seen_s > link.OUTAGE_S or not registry.has_job():
             running.cancel()
     server.close()
     return 1 if running.cancelled() else running.result()
@@ -53,7 +56,7 @@ def _be_daemon(listener: socket.socket, task: Variables, *, ends_job: bool) -> N
         os.dup2(null, stream)
     try:
         registry.add_session()
-        code = asyncio.new_event_loop().run_until_complete(_serve(listener, task))
+        code = asyncio.new_event_loop().run_until_complete(_serve(listener, task, registry))
     finally:
         if ends_job:
             registry.release(code if code >= 0 else 128 - code)

@@ -16,6 +16,7 @@ from frameworks.slurm.core.environment import IN_STEP, Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, limits
+from frameworks.slurm.node.mpi import detection
 from frameworks.slurm.node.registry import Registry
 from frameworks.slurm.node.running import AWAITED, RunningStep
 from frameworks.slurm.node.streams import Streams
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
 # A job script may start hundreds of steps at once. Waiting steps poll with backoff, so that the
 # polling does not use up the job's CPUs.
 _FIRST_POLL_S, _LAST_POLL_S = 0.05, 1.0
-# Lets a program of Open MPI 4 run on its own. In a Slurm step, it would look for Slurm's PMI.
-_SINGLETON = {"OMPI_MCA_schizo": "^slurm"}
 _MPI_HINT = (
     "srun: error: the tasks call MPI_Init, but srun cannot tell which MPI they use. Pass "
     "--mpi=pmix for Open MPI or --mpi=pmi2 for MPICH, with its mpirun on PATH. For independent "
@@ -46,6 +45,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     if cpus := own.get("SRUN_CPUS_PER_TASK"):
         options = {"cpus-per-task": cpus} | options
     step = steps.Step(options, job)
+    if "test-only" in options:
+        return 0
     options = options | {"open-mode": step_options.open_mode(job | options)}
     base = _base_variables(options, job, own)
     with contextlib.ExitStack() as stack:
@@ -55,7 +56,9 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
             text = os.fsdecode(host.read(argv[0]))
             commands = step_options.multi_prog(text, len(tasks), argv[1:])
         variables = [base | step.variables(number, tasks, rank) for rank in range(len(tasks))]
-        world = _join_mpi(options, commands[0], variables, _slurm_part(whole) | base, stack)
+        path = f"{job.get('commands', os.path.dirname(sys.argv[0]))}:{own.get('PATH', os.defpath)}"
+        of_job = _slurm_part(whole) | base | {"PATH": path}
+        world = _join_mpi(options, commands[0], variables, of_job, stack)
         if "pty" in options and IN_STEP not in own:
             # The steps that are typed in an interactive shell share out the job as in a script.
             del variables[0][IN_STEP]
@@ -77,7 +80,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
             threading.Thread(target=world.copy_messages, daemon=True).start()
         code = running.wait(world.process.poll if world else None)
         is_complete = streams.finish()
-    running.report()
+    if own.get(IN_STEP) != environment.FOR_MPI:
+        running.report()
     is_blocked = variables[0].items() >= environment.MPI_BLOCKERS.items()
     if code and is_blocked and streams.saw_mpi_failure:
         sys.stderr.write(_MPI_HINT)
@@ -138,21 +142,18 @@ def _join_mpi(
     stack: contextlib.ExitStack,
 ) -> World | None:
     """Add MPI's variables to those of each task, and return the world if the tasks need one."""
-    kind, world, added = step_options.mpi_type(options), None, [_SINGLETON] * len(variables)
-    # The other tasks of an interactive shell end at once, so the shell counts as a single task.
+    kind, world = step_options.mpi_type(options), None
+    # The other tasks of an interactive shell end at once, so they cannot join a world.
     is_shell = "pty" in options and argv[0].endswith("sh") and all(w[:1] == "-" for w in argv[1:])
-    if len(variables) > 1 and kind != "none" and not is_shell:
-        from frameworks.slurm.node.mpi import detection
+    if kind == "none" or is_shell or detection.has_launcher(argv):
+        return None
+    added = [environment.MPI_BLOCKERS if len(variables) > 1 else {}] * len(variables)
+    if launcher := detection.launcher_for(argv, of_job, kind, len(variables)):
         from frameworks.slurm.node.mpi.world import World
 
-        if detection.has_launcher(argv):
-            return None
-        added = [environment.MPI_BLOCKERS | {"OMPI_MCA_schizo": ""}] * len(variables)
-        if launcher := detection.launcher_for(argv, of_job, kind):
-            of_job.setdefault("PATH", os.environ["PATH"])
-            world = World(launcher, [each["SLURMD_NODENAME"] for each in variables], of_job)
-            stack.callback(world.close)
-            added = world.ranks()
+        world = World(launcher, [each["SLURMD_NODENAME"] for each in variables], of_job)
+        stack.callback(world.close)
+        added = world.ranks()
     for each, more in zip(variables, added, strict=True):
         each.update(more)
     return world

@@ -42,11 +42,15 @@ class Streams:
                 self.of_tasks.append([os.open(os.devnull, os.O_RDWR)] * 3 if rank else [0, 1, 2])
                 continue
             own = [self._input(options, variables, len(tasks))]
-            label = f"{rank:{len(str(len(tasks) - 1))}}: " if "label" in options else ""
+            label = options.get("label-format", f"{{:{len(str(len(tasks) - 1))}}}: ").format(rank)
             for target, pattern in enumerate(patterns, 1):
                 if pattern and pattern.lower() != "all":
                     target = host.open_stream(pattern, variables, options["open-mode"])
-                own.append(self._by_line(target, label.encode()) if is_piped else target)
+                own.append(
+                    self._by_line(target, label.encode() * ("label" in options))
+                    if is_piped
+                    else target
+                )
             self.of_tasks.append(own)
 
     def _input(self, options: Options, variables: Variables, tasks: int) -> int:

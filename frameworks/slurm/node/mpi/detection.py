@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
@@ -20,6 +21,7 @@ LIBRARIES = {"pmix": "Open MPI", "pmi2": "MPICH"}
 # Version 12 is the binary interface of MPICH and of the libraries that derive from MPICH.
 _LIBRARY = re.compile(r"(/\S*)/libmpi(?:ch)?\.so\.([0-9]+)")
 _LAUNCHER = re.compile(r"mpirun.*|mpiexec.*|orted|prted|hydra_\w+")
+_WRAPPER = re.compile(rb"#![^\n]*sh\b(?s:.*)\n[^#\n]*\bmpi(run|exec)")
 _LOAD_MPI4PY = (
     "import mpi4py; mpi4py.rc.initialize = False; from mpi4py import MPI; "
     "print(open('/proc/self/maps').read())"
@@ -36,7 +38,10 @@ class Launcher(NamedTuple):
 
 def has_launcher(argv: list[str]) -> bool:
     """Return whether a command is a part of mpirun, or runs mpirun."""
-    return any(_LAUNCHER.fullmatch(os.path.basename(word)) for word in _words(argv))
+    return any(
+        _LAUNCHER.fullmatch(os.path.basename(word)) or _WRAPPER.match(_head(word))
+        for word in _words(argv)
+    )
 
 
 def _words(argv: list[str]) -> list[str]:
@@ -55,10 +60,11 @@ def _output(argv: list[str], variables: Variables) -> str:
 
 
 def _head(path: str) -> bytes:
-    if not os.path.isfile(path) or not os.access(path, os.R_OK):
-        return b""
-    with open(path, "rb") as file:
-        return file.read(_HEAD_BYTES)
+    with contextlib.suppress(OSError):
+        if os.path.isfile(path) and os.path.getsize(path):
+            with open(path, "rb") as file:
+                return file.read(_HEAD_BYTES)
+    return b""
 
 
 def _libraries(argv: list[str], variables: Variables) -> str:
@@ -86,16 +92,17 @@ def _find(kind: str, directories: list[str], variables: Variables) -> Launcher |
     return None
 
 
-def launcher_for(argv: list[str], variables: Variables, kind: str) -> Launcher | None:
+def launcher_for(argv: list[str], variables: Variables, kind: str, tasks: int) -> Launcher | None:
     """Return the launcher for the library that a command links, or else for `--mpi=KIND`.
 
-    Raises SlurmError if the command links a library whose launcher is missing.
+    Raises SlurmError if several tasks link a library whose launcher is missing.
     """
     if not (library := _LIBRARY.search(_libraries(argv, variables))):
         return _find(kind, [], variables) if kind else None
     kind, directory = "pmi2" if library[2] == "12" else "pmix", os.path.realpath(library[1])
     beside = [os.path.normpath(f"{directory}/{up}/bin") for up in ("..", "../..")]
-    if found := _find(kind, beside, variables):
+    # In a Slurm step, Open MPI 4 needs its launcher even for one rank.
+    if (found := _find(kind, beside, variables)) or tasks == 1:
         return found
     raise SlurmError(
         f"{argv[0]} uses {LIBRARIES[kind]}, whose {_PROGRAMS[kind][0]} is not on PATH; install it "

@@ -7,6 +7,7 @@ The tasks remain children of srun, with the streams, signals and GPUs of any oth
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import select
@@ -28,30 +29,42 @@ _START_S, _STOP_S, _POLL_S = 120, 5, 0.2
 _REPORT = re.compile(MARK + rb" ([0-9]+) (\S+)\s*\n")
 
 
+def _hydra_hosts(hosts: list[str]) -> list[str]:
+    """Return a host file for Hydra, which takes each host once and then repeats the list."""
+    runs = [list(run) for _, run in itertools.groupby(hosts)][: len(set(hosts))]
+    if list(itertools.islice(itertools.cycle(itertools.chain(*runs)), len(hosts))) != hosts:
+        raise SlurmError("MPICH cannot place its ranks like this; use --distribution=block")
+    return [f"{run[0]}:{len(run)}" for run in runs]
+
+
 class World:
     """A running launcher. Its exit means that a rank has called MPI_Abort.
 
     Args:
         launcher: The program to run.
         hosts: The host of each rank.
-        variables: The environment of the job.
+        variables: The job's environment, whose PATH starts with the Slurm commands.
     """
 
     def __init__(self, launcher: Launcher, hosts: list[str], variables: Variables) -> None:
         self._launcher, self._size = launcher, len(hosts)
         self._hosts = tempfile.NamedTemporaryFile("w", dir=variables[environment.JOB_DIRECTORY])  # noqa: SIM115
-        print(*hosts, sep="\n", file=self._hosts, flush=True)
+        lines = _hydra_hosts(hosts) if launcher.kind == "pmi2" else hosts
+        print(*lines, sep="\n", file=self._hosts, flush=True)
         if launcher.kind == "pmi2":
             words = ["-pmi-port", "-launcher", "slurm", "-f", self._hosts.name]
         else:
             words = ["--allow-run-as-root", "--bind-to", "none", "--map-by", "seq:OVERSUBSCRIBE"]
             words += ["--hostfile", self._hosts.name]
-        # The launcher starts its daemons with srun.
-        own = {environment.IN_STEP: environment.FOR_MPI}
-        own["PATH"] = f"{variables.get('PATH', os.defpath)}:{os.path.dirname(launcher.path)}"
+        # The launcher starts its daemons with the first srun on PATH. If Open MPI were called by
+        # its full path, it would search its own directory first.
+        directory, name = os.path.split(launcher.path)
+        commands, _, rest = variables["PATH"].partition(":")
+        own = {environment.IN_STEP: environment.FOR_MPI, "PATH": f"{commands}:{directory}:{rest}"}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         self.process = subprocess.Popen(
-            [launcher.path, *words, "-n", str(self._size), *host.python_command("mpi.placeholder")],
+            [name, *words, "-n", str(self._size), *host.python_command("mpi.placeholder")],
+            executable=launcher.path,
             env=variables | own,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
