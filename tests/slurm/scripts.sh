@@ -308,3 +308,60 @@ run --mail-type=END,FAIL --mail-user=me --hint=multithread --wckey=key --nodes=1
 
 ### uneven_nodes
 run -N2 -n3 --wrap 'echo $SLURM_TASKS_PER_NODE; srun sh -c "echo \$SLURM_PROCID \$SLURM_NODEID" | sort; srun -N1 -n1 echo one'
+
+### srun_outside_of_a_job
+show='echo $SLURM_PROCID/$SLURM_NTASKS $SLURM_LOCALID $SLURM_NODEID/$SLURM_JOB_NUM_NODES $SLURM_JOB_ID $SLURM_NTASKS_PER_NODE $(ulimit -n)'
+ulimit -Sn 321
+srun -N2 --ntasks-per-node=2 -m cyclic sh -c "$show" | sort
+srun -n2 -N1 -o 'task-%t' sh -c "$show"
+id=$(srun -J failing sh -c 'echo $SLURM_JOB_ID; exit 3'); echo $?
+result
+
+### salloc
+echo 'echo $SLURM_JOB_ID > id; echo $SLURM_NTASKS [$SLURM_PROCID]; srun printenv SLURM_PROCID | sort; exit 2' > job.sh
+salloc -N1 -n2 sh job.sh 2>/dev/null; echo $?
+id=$(cat id)
+result
+
+### step_from_outside
+submit -N1 -n2 --wrap 'touch started; exec sleep 500'
+await_start
+X=1 srun --jobid $id sh -c 'echo $X $SLURM_JOB_ID $SLURM_NTASKS $SLURM_CPUS_ON_NODE [$SLURM_JOB_NUM_NODES]'
+scancel $id
+result State
+status srun --jobid $id true
+
+### step_options
+run -N1 -n2 --wait-all-nodes=1 <<'END'
+#!/bin/bash
+printf '0 echo first %%t\n* echo other %%t\n' > programs
+srun --multi-prog programs | sort
+echo in | srun -l -i1 cat
+echo in | srun --input none --mpi=none cat
+srun -n3 -O --jobid $SLURM_JOB_ID --comment=x echo over
+srun -W1 sh -c 'exec sleep $((SLURM_PROCID * 100))'; echo $?
+END
+
+### holds
+submit -H -t 20 --nice=7 --wrap 'echo ran'
+squeue -h -j $id -o '%t %r %y'
+scontrol update JobId=$id TimeLimit=10 JobName=new
+squeue -h -j $id -o '%j %l'
+scontrol release $id
+result
+submit --begin=2099-01-01T10:00 --wrap true
+until squeue -h -j $id -o %r | grep BeginTime; do sleep 1; done
+squeue -h --start -j $id -o %S
+scancel $id
+
+### singleton
+for part in 1 2 3; do submit -J chain -d singleton --wrap "mkdir lock && sleep 1 && echo $part >> order && rmdir lock"; done
+result
+
+### array_with_several_nodes
+run -N2 -a 1-2%1 --wrap 'mkdir lock && srun echo $SLURM_ARRAY_TASK_ID $SLURM_ARRAY_TASK_COUNT && rmdir lock'
+
+### accepted_options
+for options in -Q --test-only --exclusive=user '-N2 -w n1' --ntasks-per-socket=1 '-t9 --time-min=1' '-m block'; do
+    status sbatch -o /dev/null $options --wrap true
+done

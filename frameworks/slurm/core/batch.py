@@ -101,7 +101,6 @@ def job_fields(options: Options, allocation: Allocation) -> dict[str, object]:
         "mem": f"{int(allocation.size.mem)}MB",
         "gpus": int(allocation.size.gpus),
         "kill_grace": f"{signals.KILL_WAIT_S}s",
-        "kill_mode": "main",
         "rerun": _may_requeue(options),
         # Never lend the CPUs of the job, because scripts compute their remaining time from the
         # wall clock.

@@ -1,6 +1,7 @@
 """The installed commands against a real master and two agents."""
 
 import asyncio
+import re
 import socket
 import subprocess
 import sys
@@ -12,8 +13,6 @@ from frameworks.slurm.commands.gang_key import new_key
 from frameworks.slurm.core.environment import KEY_FILE
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, gang, host, memory
-from tests.kit.cluster import Cluster
-from tests.kit.waiting import LIMIT_S
 
 # A task that records its signals until SIGTERM.
 LISTENER = """
@@ -25,43 +24,6 @@ with open("task" + os.environ["SLURM_PROCID"], "w", buffering=1) as log:
         print(number.name, file=log)
     print("saved", file=log)
 """
-PRELUDE = 'set -e; await() { until eval "$1" >/dev/null 2>&1; do sleep 0.05; done; }\n'
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("slurm")) as cluster:
-        cluster.start_agents(
-            "127.0.0.2", "127.0.0.3", resources="cpus:2;mem:2048;ports:[29600-29699]"
-        )
-        assert cluster.cli("slurm", "install", str(cluster.directory / "bin")).code == 0
-        # The first job starts processes that last, which would count as a test's leftovers.
-        with JobClient(cluster.address) as client:
-            client.run({"command": "true", "instances": 2, "gang": {"per_agent": 1}})
-        yield cluster
-
-
-@pytest.fixture
-def shell(cluster, tmp_path):
-    """Return a function that runs Bash code beside a batch script, and returns the output lines."""
-
-    def run(code, script=""):
-        (tmp_path / "job.sh").write_text(f"#!/bin/bash\n{script}\n")
-        env = {"PATH": f"{cluster.directory}/bin:/usr/bin:/bin", "MESOS_PY_MASTER": cluster.address}
-        env |= {"PYTHON": sys.executable, "LISTENER": LISTENER}
-        ended = subprocess.run(
-            ["bash", "-c", PRELUDE + code],
-            cwd=tmp_path,
-            env=env,
-            input="",
-            text=True,
-            capture_output=True,
-            timeout=3 * LIMIT_S,
-        )
-        assert ended.returncode == 0, ended
-        return ended.stdout.splitlines()
-
-    return run
 
 
 def test_script_gets_its_arguments_and_environment_and_returns_its_code(shell):
@@ -99,7 +61,7 @@ def test_signals_reach_only_their_target(shell, nodes):
     scancel $id; await 'squeue -hj $id -t all -o %T | grep CANCELLED'
     cat shell task0 task1
     """
-    assert shell(code, script) == ["USR2", *["SIGUSR1", "saved"] * 2]
+    assert shell(code, script, LISTENER=LISTENER) == ["USR2", *["SIGUSR1", "saved"] * 2]
 
 
 @pytest.mark.extended
@@ -247,3 +209,62 @@ def test_start_imports_no_slow_module(module, slow):
     code = f"import sys; sys.path += {[host.ROOT, *sys.path]}; import frameworks.slurm.{module}"
     argv = [sys.executable, "-IS", "-c", f"{code}; print(*sys.modules)"]
     assert slow & set(subprocess.check_output(argv, text=True).split()) == set()
+
+
+def test_job_that_reaches_its_limit_says_so_in_its_output(shell):
+    (line,) = shell("sbatch -QW -t 0:05 -o out job.sh || cat out", "exec sleep 600")
+    assert re.fullmatch(
+        r"slurmstepd: error: \*+ JOB .* CANCELLED AT \S+ DUE TO TIME LIMIT \*+", line
+    )
+
+
+def test_login_shells_find_the_commands(shell, cluster):
+    code = """
+    sed -i '1s/$/ -l/' job.sh; BASH_ENV=/dev/null sbatch -QW -o out job.sh a; tail -1 out
+    srun bash -lc 'command -v srun' | tail -1
+    """
+    srun = f"{cluster.directory}/bin/srun"
+    assert shell(code, "echo $(command -v srun) $1") == [f"{srun} a", srun]
+
+
+def test_held_job_can_be_changed_and_keeps_its_start_time(shell):
+    assert shell("""
+    id=$(sbatch --parsable -H --begin=now+1hour --nice --wrap 'touch ran; exec sleep 600')
+    show() { squeue -hj $id -o '%j %r %l %y'; }
+    show; scontrol update job=$id TimeLimit=10 Name=new Nice=0; scontrol release $id; show
+    squeue --start -hj $id -o %S | grep -c T..:
+    scontrol update jobid=$id StartTime=now; await 'squeue -hj $id -o %T | grep RUNNING'
+    scontrol update jobid=$id TimeLimit+=5; await 'show | grep 15:00'
+    scontrol update jobid=$id TimeLimit=1 2>&1 || scancel $id; await '! show | grep .'
+    """) == [
+        *("wrap JobHeldUser UNLIMITED 100", "new BeginTime 10:00 0", "1"),
+        "scontrol: error: TimeLimit=1: a running job's limit can only be raised",
+    ]
+
+
+def test_array_with_several_nodes_runs_in_turn_and_acts_as_one_job(shell):
+    script = "mkdir lock && srun echo $SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT && rmdir lock"
+    code = """
+    id=$(sbatch --parsable -H -N2 -a 2-4%1 job.sh)
+    squeue -hj $id -o %i | cut -d_ -f2; scancel ${id}_3; scontrol release $id
+    sbatch -QW -d singleton -J job.sh -o all --wrap "cat slurm-${id}_*"; xargs < all
+    sacct -XnPj $id -o JobID,State | cut -d_ -f2 | xargs
+    """
+    assert shell(code, script) == [
+        "[2-4%1]",
+        "2/3 2/3 4/3 4/3",
+        "2|COMPLETED 3|CANCELLED 4|COMPLETED",
+    ]
+
+
+def test_reservation_and_time_limits_of_a_role_apply_to_a_job(shell):
+    assert shell("""
+    mesos-py roles set '*' --max-time-limit 1h >&2; await 'sinfo -ho %l | grep 1:00:00'
+    sbatch --test-only -t 61 --wrap true || echo refused
+    id=$(sbatch --parsable -H -t 90 --time-min=5 --wrap true); squeue -hj $id -o %l; scancel $id
+    mesos-py roles set '*' --max-time-limit none >&2; await 'sinfo -ho %l | grep infinite'
+    mesos-py calendar create course --role lab --hosts 127.0.0.3 --start now --duration 1h >&2
+    srun --reservation=course printenv SLURM_JOB_ACCOUNT SLURMD_NODENAME
+    sinfo -hT | grep -c course; scontrol show res | grep -o 'Accounts=lab'
+    mesos-py calendar delete course >&2
+    """) == ["refused", "1:00:00", "lab", "127.0.0.3", "1", "Accounts=lab"]

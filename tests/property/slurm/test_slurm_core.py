@@ -74,7 +74,10 @@ def test_malformed_values_raise_only_slurm_errors(rng):
     listing.submissions[0].records.append(Record(0, "pending"))
     for _ in range(1000):
         text = "".join(rng.choices([*"0112-:,%[]()|&@._=' iG²", "gpu"], k=rng.randrange(6)))
-        options = {"job-name": "x", rng.choice([*names, "nodelist", "export"]): text}
+        options = {
+            "job-name": "x",
+            rng.choice([*names, "nodelist", "export", "gpu-bind", "distribution"]): text,
+        }
         with contextlib.suppress(SlurmError):
             batch.job_fields(options, allocate(options, CLUSTER))
             batch.settings(options, allocate(options, CLUSTER))

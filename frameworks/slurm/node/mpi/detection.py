@@ -97,12 +97,14 @@ def launcher_for(argv: list[str], variables: Variables, kind: str, tasks: int) -
 
     Raises SlurmError if several tasks link a library whose launcher is missing.
     """
-    if not (library := _LIBRARY.search(_libraries(argv, variables))):
-        return _find(kind, [], variables) if kind else None
-    kind, directory = "pmi2" if library[2] == "12" else "pmix", os.path.realpath(library[1])
-    beside = [os.path.normpath(f"{directory}/{up}/bin") for up in ("..", "../..")]
-    # In a Slurm step, Open MPI 4 needs its launcher even for one rank.
-    if (found := _find(kind, beside, variables)) or tasks == 1:
+    beside = []
+    if library := _LIBRARY.search(_libraries(argv, variables)):
+        kind, directory = "pmi2" if library[2] == "12" else "pmix", os.path.realpath(library[1])
+        beside = [os.path.normpath(f"{directory}/{up}/bin") for up in ("..", "../..")]
+    # Only Open MPI needs its launcher for a single rank.
+    if not kind or (tasks == 1 and kind == "pmi2"):
+        return None
+    if (found := _find(kind, beside, variables)) or not library or tasks == 1:
         return found
     raise SlurmError(
         f"{argv[0]} uses {LIBRARIES[kind]}, whose {_PROGRAMS[kind][0]} is not on PATH; install it "

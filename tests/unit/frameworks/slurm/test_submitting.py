@@ -4,12 +4,26 @@ import re
 
 import pytest
 
+from frameworks.jobs.client import Reservation, TimeLimits
 from frameworks.jobs.core.spec.job import parse_job
-from frameworks.slurm.core import batch, environment, file_names, ranges, script, signals, values
+from frameworks.slurm.core import (
+    batch,
+    environment,
+    file_names,
+    job_options,
+    policies,
+    preview,
+    ranges,
+    script,
+    signals,
+    step_options,
+    values,
+)
 from frameworks.slurm.core.allocation import SAMPLE, allocate, allocate_from_sample
+from frameworks.slurm.core.dates import date_text, parse_begin, parse_date
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.nodes import Node, Size
-from frameworks.slurm.core.steps import Step, ineffective, visible_gpus
+from frameworks.slurm.core.steps import Step
 from mesos_py.model.stopping import SIGNALS
 
 
@@ -25,7 +39,7 @@ CLUSTER = [
 
 
 def options_of(line):
-    return {"job-name": "x"} | script.PARSER.parse(line.split())[0]
+    return {"job-name": "x"} | job_options.SBATCH.parse(line.split())[0]
 
 
 def job_of(line, cluster=CLUSTER):
@@ -91,11 +105,11 @@ def test_command_line_overrides_variables_which_override_directives():
 
 
 def test_options_after_the_script_are_its_arguments():
-    found = script.PARSER.parse(["-Wc2", "--job", "a", "run.sh", "-n", "3"])
+    found = job_options.SBATCH.parse(["-Wc2", "--job", "a", "run.sh", "-n", "3"])
     assert found == ({"wait": "", "cpus-per-task": "2", "job-name": "a"}, ["run.sh", "-n", "3"])
 
 
-@pytest.mark.parametrize("line", ["--begin=now", "hetjob", "-J 'a", "--time"])
+@pytest.mark.parametrize("line", ["--deadline=now", "hetjob", "-J 'a", "--time"])
 def test_bad_directive_is_refused_with_its_line_number(line):
     with pytest.raises(SlurmError, match="line 2"):
         script.directives(f"#!/bin/sh\n#SBATCH {line}\n".encode())
@@ -133,8 +147,16 @@ def test_each_form_of_time_limit_has_its_units():
         ("-C ssd|a100 -x n2", {"require": {"hostname": "g1|n1"}, "avoid": {"hostname": "n2"}}),
         ("-a 1-9:2,3,20%2", {"instances": 6, "parallel": 2}),
         ("--requeue --no-requeue -A lab", {"rerun": False, "role": "lab"}),
-        ("-t5 --signal=USR2@90", {"timeout": "300s", "timeout_notice": "12@90s"}),
-        ("-t1 --signal=USR2@90", {"timeout_notice": "12@30.0s"}),
+        ("-t5 --signal=USR2@90", {"timeout": "300s", "timeout_notice": "28@90s"}),
+        ("-t1 --signal=USR2@90", {"timeout_notice": "28@30.0s"}),
+        ("-t1", {"timeout_notice": "28@0.5s"}),
+        ("-N2 -w n2", {"instances": 2, "require": {"hostname": "g1|n2"}}),
+        ("-N1-2", {"instances": 2}),
+        ("-N2-3 --use-min-nodes", {"instances": 2}),
+        ("-n8 --overcommit --exclusive=user", {"cpus": 1}),
+        ("--mincpus=3", {"cpus": 3}),
+        ("-a 1-5 -d singleton", {"parallel": 1}),
+        ("-a 1-5%1 -N2", {"instances": 2}),
     ],
 )
 def test_options_become_job_fields(line, expected):
@@ -145,8 +167,11 @@ def test_options_become_job_fields(line, expected):
 @pytest.mark.parametrize(
     ("line", "named"),
     [
-        ("--reservation=x", "--reservation"),
-        ("--exclusive=user", "user"),
+        ("--container=x", "--container"),
+        ("-m arbitrary", "arbitrary"),
+        ("--gpu-bind=map_gpu:x", "map_gpu:x"),
+        ("--propagate=FILES", "FILES"),
+        ("-N3 -p cpu -w n1", "besides --nodelist"),
         ("--gpu=1", "ambiguous"),
         ("-c17", "17 CPUs"),
         ("-N4", "4 node"),
@@ -160,8 +185,8 @@ def test_options_become_job_fields(line, expected):
         ("--gres=fpga:1", "fpga"),
         ("-a 5-1", "5-1"),
         ("-a 0-100000", "MaxArraySize"),
-        ("-a 1-2 -N2", "--array"),
-        ("-d singleton", "singleton"),
+        ("-a 0-1000 -N2", "at most 1000"),
+        ("-d aftercorr:1", "aftercorr"),
         ("-d afterok:", "missing"),
         ("--signal=R:USR1", "R:USR1"),
         ("--open-mode=x", "--open-mode"),
@@ -224,7 +249,12 @@ def test_concurrent_steps_get_different_gpus():
     assert first
     second = step.place(set(first.slots))
     assert second
-    assert visible_gpus("a,b", second.tasks[0].gpus) == {"CUDA_VISIBLE_DEVICES": "b"}
+    node = {"CUDA_VISIBLE_DEVICES": "a,b", "MESOS_PY_DEVICES_GPUS": "4,6"}
+    assert environment.for_step({}, node, *second.tasks[0][2:]) == {
+        "CUDA_VISIBLE_DEVICES": "b",
+        "SLURM_STEP_GPUS": "6",
+        "SLURM_GPUS_ON_NODE": "1",
+    }
     assert step.place({*first.slots, *second.slots}) is None
 
 
@@ -251,14 +281,121 @@ def test_steps_start_only_while_the_job_has_memory_for_them(line, count):
     assert step.place(taken) is None
 
 
-def test_cpu_binding_is_reported_or_refused():
-    assert ineffective({"cpu-bind": "q,none"}) == []
-    assert ineffective({"cpu-bind": "cores", "qos": "a"}) == ["--qos=a", "--cpu-bind=cores"]
-    with pytest.raises(SlurmError, match="map_cpu:0"):
-        ineffective({"cpu-bind": "map_cpu:0"})
+def test_step_gets_one_warning_for_all_options_that_it_ignores():
+    line = "--mem-bind=q,none --cpu_bind=map_cpu:0 -p gpu --comment=a --mpi=none -W60 -t5 -i none"
+    options, _ = job_options.SRUN.parse(line.split())
+    assert list(job_options.ignored(options)) == ["cpu-bind"]
+    assert job_options.warnings(list(job_options.ignored(options, is_step=True).values())) == [
+        "--cpu-bind=map_cpu:0, --partition=gpu, --comment=a have no effect in mesos-py"
+    ]
 
 
 def test_variable_of_an_unsupported_option_is_refused_by_name():
     assert script.combine(b"", {"SBATCH_OPTIONS": "x"}, {}) == {}
-    with pytest.raises(SlurmError, match="SBATCH_RESERVATION=course"):
-        script.combine(b"", {"SBATCH_RESERVATION": "course"}, {})
+    with pytest.raises(SlurmError, match="SBATCH_CONTAINER=course"):
+        script.combine(b"", {"SBATCH_CONTAINER": "course"}, {})
+
+
+def test_abbreviation_prefers_a_common_option():
+    found, _ = job_options.SRUN.parse(["--job=a", "--tim=1", "--gre=gpu", "--jobi=2"])
+    assert list(found) == ["job-name", "time", "gres", "jobid"]
+
+
+def test_agent_is_in_each_partition_of_its_set():
+    cluster = [*CLUSTER, node("both", (4, 8000, 0), partition="{cpu,long}")]
+    for name, hosts in (("cpu", ["n1", "n2", "both"]), ("long", ["both"])):
+        pattern = job_of(f"-p {name}", cluster)["require"]["partition"]
+        assert [n.host for n in cluster if re.fullmatch(pattern, n.value("partition"))] == hosts
+
+
+@pytest.mark.parametrize(
+    ("job", "step", "gpus"),
+    [
+        ("-n2 --gres=gpu:2", "", [[0, 1], [0, 1]]),
+        ("--gres=gpu:2", "--gres=gpu:0", [[]]),
+        ("--gres=gpu:2 --exclusive", "", [[0, 1]]),
+        ("-p gpu --exclusive", "", [None]),
+        ("--gres=gpu:2 --ntasks-per-gpu=2", "", [[0], [0], [1], [1]]),
+        ("-n2 --gres=gpu:4 --gpu-bind=per_task:2", "", [[0, 1], [2, 3]]),
+        ("-n3 --gres=gpu:4", "--gpu-bind=map_gpu:3,1", [[3], [1], [3]]),
+        ("-n2 --gres=gpu:4", "--gpu-bind=verbose,mask_gpu:0x3,0xc", [[0, 1], [2, 3]]),
+        ("-n2 --gpus-per-task=1", "--gpu-bind=none", [[0, 1], [0, 1]]),
+    ],
+)
+def test_tasks_see_the_gpus_that_slurm_shows_them(job, step, gpus):
+    found = settings_of(job) | variables_of(job)
+    assert [task.gpus for task in Step(options_of(step), found).place(set()).tasks] == gpus
+
+
+def settings_of(line):
+    return batch.settings(options_of(line), allocate(options_of(line), CLUSTER))
+
+
+@pytest.mark.parametrize(
+    ("line", "nodes"),
+    [
+        ("", "00001111"),
+        ("-m cyclic:block", "01010101"),
+        ("-m plane=2", "00110011"),
+        ("-w b", "1111"),
+    ],
+)
+def test_distribution_orders_the_ranks(line, nodes):
+    step = Step(options_of(line), variables_of("-N2 -n8", hosts=("a.lab", "b.lab")))
+    assert "".join(str(task.node) for task in step.place(set()).tasks) == nodes
+
+
+def test_multi_prog_gives_each_rank_its_command():
+    found = step_options.multi_prog("# note\n1-2 b %t 'o %o'\n\n* a", 3, ["x"])
+    assert found == [["a", "x"], ["b", "1", "o 0", "x"], ["b", "2", "o 1", "x"]]
+
+
+@pytest.mark.parametrize("text", ["0 a", "0-2 a", "0-1 a\n1 b", "x a", "*", "* 'a"])
+def test_multi_prog_refuses_a_file_that_does_not_fit_the_ranks(text):
+    with pytest.raises(SlurmError, match="multi-prog"):
+        step_options.multi_prog(text, 2, [])
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("srun --container-image=$IMAGE train | tee log", "--container-image"),
+        ("cd a && X=1 srun -l \\\n --mpi=cray bash -c 'a\nb'", "cray"),
+        ("for n in 1 2; do srun -n3 a; done", "More processors"),
+        ("a=$(srun --gpus=1 a)", "More GPUs"),
+        *((line, "") for line in ("srun -n $N -c2 a", "srun -c2 $MORE a", "srun -w n9 --$X a")),
+        *((line, "") for line in ("# srun --x11 a", "echo 'a; srun --x11 a'", "srun a --x11")),
+        ("sbatch -n8 <<END\nsrun -n8 a\nEND", ""),
+    ],
+)
+def test_sbatch_warns_only_of_steps_that_will_be_refused(line, reason):
+    found = list(preview.refusals(f"#!/bin/sh\na \\\n b\n{line}\n", settings_of("-n2"), 100))
+    assert [reason in each and "line 4" in each for each in found] == [True] * bool(reason)
+
+
+@pytest.mark.parametrize(
+    ("line", "limit_s"),
+    [("", 600), ("-t90", 5400), ("-t90 --time-min=5", 3600), ("--time-min=20", 1200)],
+)
+def test_time_limit_follows_the_limits_of_the_role(line, limit_s):
+    options = policies.with_time(options_of(line), TimeLimits(600, 3600))
+    assert values.time_limit(options["time"]) == limit_s
+
+
+def test_reservation_sets_the_role_hosts_and_start_of_a_job():
+    known = [Reservation("course", "lab", False, 500, 900, ["n2"])]
+    options, start_s = policies.in_reservation(options_of("--reservation=course"), known, 0)
+    job = batch.job_fields(options, allocate(options, CLUSTER))
+    assert (job["role"], job["require"], start_s) == ("lab", {"hostname": "n2"}, 500)
+    for line in ("--reservation=other", "--reservation=course -A lab2"):
+        with pytest.raises(SlurmError, match="--reservation"):
+            policies.in_reservation(options_of(line), known, 0)
+
+
+@pytest.mark.parametrize(
+    ("text", "start"),
+    [("teatime", "10T16"), ("9:00", "11T09"), ("2:00PM", "10T14"), ("now+1hour", "10T14")],
+)
+def test_begin_means_the_next_such_time(text, start):
+    now_s = parse_date("begin", "2030-01-10T13:00", 0)
+    assert date_text(parse_begin("begin", text, now_s)) == f"2030-01-{start}:00:00"

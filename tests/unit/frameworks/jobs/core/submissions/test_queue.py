@@ -208,3 +208,81 @@ def test_shell_gets_eight_hours_unless_its_role_allows_less(world, limits, expec
     set_limits(world, "lab", **limits)
     number = world.submit("run_s=99999", role="lab", terminal=True)
     assert world.get(number)["timeout"] == expected_s
+
+
+def started(world):
+    return [int(each.env["MESOS_PY_SUBMISSION"]) for each in world.launches()]
+
+
+def test_nice_submissions_start_after_later_ones():
+    world = SubmissionWorld(1, 1)
+    first = world.submit("run_s=100")
+    world.run_for(2)
+    nicest, nice, plain = world.submit(body={"nice": 9}), world.submit(), world.submit()
+    world.act(nice, "update", nice=1)
+    world.fail_over()
+
+    world.finish(nicest)
+    assert started(world) == [first, plain, nice, nicest]
+
+
+@pytest.mark.parametrize("limit", [1, 2])
+def test_name_limit_holds_after_a_cancellation_and_a_failover(world, limit):
+    earlier = world.submit("long", name="a")
+    body = {"name_limit": limit, "name_limit_from": earlier + 1}
+    chain = [world.submit("run_s=100", name="a", body=body) for _ in range(5)]
+    other = world.submit(name="b", body=body)
+    world.run_for(2)
+    world.act(chain.pop(limit), "cancel")
+    world.fail_over()
+    world.run_for(30)
+
+    assert sorted(started(world)) == [earlier, *chain[:limit], other]
+    assert world.column(chain[-1], "cause") == ["dependency"]
+    assert world.finish(chain[-1]) == "succeeded"
+
+
+def test_updated_time_limit_applies_only_to_tasks_that_start_later(world):
+    number = world.submit("run_s=100", instances=3, parallel=1, timeout="200s")
+    world.run_for(2)
+    world.act(number, "update", name="new", job={"timeout": "50s", "parallel": 2})
+    world.run_for(2)
+    assert world.column(number, "state", "timeout")[:2] == [("running", 200), ("running", None)]
+    world.fail_over()
+
+    world.finish(number)
+    assert world.column(number, "cause") == ["exit", "timeout", "timeout"]
+    assert (world.get(number)["name"], world.get(number)["timeout"]) == ("new", 50)
+
+
+def test_update_removes_a_dependency(world):
+    child = world.submit(after=[world.submit("long")])
+    world.run_for(2)
+    world.act(child, "update", after=[])
+    assert world.finish(child) == "succeeded"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"job": {"timeout": "2h"}},
+        {"job": {"user": "root"}},
+        {"after": [{"number": 1}]},
+        {"nice": -1},
+    ],
+)
+def test_refused_update_changes_nothing(world, change):
+    set_limits(world, max_time_limit=3600)
+    number = world.submit(body={"hold": True})
+    world.run_for(1)
+    before = world.get(number)
+
+    with pytest.raises(InvalidValue):
+        world.act(number, "update", name="new", **change)
+    assert world.get(number) == before
+
+
+def test_role_reports_the_time_limits_of_its_parent(world):
+    set_limits(world, "lab", max_time_limit=60)
+    found = [world.request("GET", "/submissions/limits", role=role) for role in ("lab/ann", "x")]
+    assert found == [{"default": 60, "maximum": 60}, {}]

@@ -1,0 +1,84 @@
+"""salloc, and srun outside of a job."""
+
+import subprocess
+
+from tests.kit.terminal import Terminal
+from tests.kit.waiting import LIMIT_S
+
+ENDED = "await '! squeue -h | grep .'"
+
+
+def test_srun_is_a_job_whose_tasks_have_the_callers_limits_on_every_node(shell):
+    assert shell("""
+    ulimit -Sn 333
+    srun -J limits -N2 --ntasks-per-node=1 -l bash -c \
+        'echo $(ulimit -n) $SLURM_NTASKS_PER_NODE $(squeue -hj $SLURM_JOB_ID -o %j)' | sort
+    sacct -XnP --name limits -o State,NNodes
+    """) == ["0: 333 1 limits", "1: 333 1 limits", "COMPLETED|2"]
+
+
+def test_salloc_runs_its_command_locally_and_ends_with_its_code(shell):
+    script = "echo $SLURM_NTASKS ${SLURM_PROCID-local}; srun printenv SLURM_JOB_NUM_NODES; exit 3"
+    code = "salloc -J held -n2 bash job.sh || echo $?; sacct -XnP --name held -o State,ExitCode"
+    assert shell(code, script) == ["2 local", "1", "1", "3", "FAILED|3:0"]
+
+
+def test_step_and_exec_enter_a_running_job(shell, tmp_path):
+    assert shell(f"""
+    id=$(A=job sbatch --parsable -n2 --wrap 'touch ran; exec sleep 600')
+    await 'cat ran && squeue -hj $id -o %T | grep RUNNING'
+    A=own srun --jobid $id sh -c 'echo $A $SLURM_NTASKS'
+    mesos-py exec $id 'echo $PWD $SLURM_NTASKS'
+    scancel $id; {ENDED}; srun --jobid $id true 2>&1 | grep -o 'Job is.*'
+    """) == ["own 1", f"{tmp_path} 2", "Job is CANCELLED"]
+
+
+def test_cancelled_srun_shows_its_last_output_and_fails(shell):
+    script = "trap 'echo saved; exit 0' TERM; echo $SLURM_JOB_ID > id; sleep 600 & wait"
+    code = "srun bash job.sh & await 'grep . id'; scancel $(cat id); wait $! || echo $?"
+    assert shell(code, script) == ["saved", "1"]
+
+
+def test_killed_srun_leaves_no_job(shell):
+    assert shell(f"""
+    srun -J killed --hold true 2>err & await 'grep queued err'; kill -KILL $!; {ENDED}
+    sacct -XnP --name killed -o State
+    """) == ["CANCELLED"]
+
+
+def test_step_ends_its_tasks_at_its_deadlines(shell):
+    script = """
+    srun -W1 sh -c 'exec sleep $((SLURM_PROCID * 600))'; echo $?
+    srun -t 0:01 sleep 600; echo $?
+    """
+    assert shell("sbatch -QW -n2 -o out -e err job.sh; cat out", script) == ["137", "143"]
+
+
+def test_interactive_shell_has_a_terminal_and_starts_steps(env, tmp_path):
+    argv = ["-N2", "--pty", "bash", "--norc"]
+    with Terminal("", *argv, program=["srun"], env=env, cwd=tmp_path) as terminal:
+        assert terminal.value("$(srun -i none printenv SLURM_NODEID | sort | xargs)") == "0 1"
+        terminal.resize(31, 97)
+        terminal.type("until stty size | grep 97; do sleep 0.1; done\r")
+        terminal.expect("31 97")
+        terminal.type("sh -c 'echo be''gun; exec sleep 600'\r")
+        terminal.expect("begun")
+        terminal.type("\x03")
+        terminal.expect("^C")
+        assert terminal.value("$?") == "130"
+        terminal.type("exit 4\r")
+        assert terminal.process.wait(LIMIT_S) == 4
+        assert terminal.is_restored()
+
+
+def test_relayed_srun_loses_nothing_in_a_restart_of_the_master(cluster, env, tmp_path):
+    pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
+    env |= {"MESOS_PY_RELAY": "always"}
+    with subprocess.Popen(["srun", "cat"], env=env, cwd=tmp_path, bufsize=0, **pipes) as srun:
+        srun.stdin.write(b"before\n")
+        assert srun.stdout.readline() == b"before\n"
+        cluster.master.kill()
+        srun.stdin.write(b"during\n")
+        cluster.master.start()
+        assert srun.communicate(b"after\n", 3 * LIMIT_S)[0] == b"during\nafter\n"
+    assert srun.returncode == 0
