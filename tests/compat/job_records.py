@@ -68,6 +68,9 @@ def _busy_world():
     if FORMAT >= 10:
         job = {"command": "run_s=1 peak_mb=200 cpu_s=3", "cpus": 0.1, "instances": 2, "gang": {}}
         world.request("POST", "/submissions", {"job": job, "job_name": "measured"})
+        later = {"nice": 5, "name_limit": 1, "name_limit_from": 1, "hold": True}
+        for _ in range(2):
+            world.request("POST", "/submissions", {"job": job, **later})
         world.run_for(3)
     return world
 

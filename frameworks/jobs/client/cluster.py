@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
 from frameworks.jobs.client.submissions import lacks_submissions
-from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.errors import InvalidValue, NotFound, UnsupportedProtocol
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.operator import MAX_FILTER_IDS
 from mesos_py.v1 import operator_pb2 as op
@@ -156,7 +156,10 @@ class ClusterCalls(Connection):
 
     def expected_starts(self) -> dict[int, float]:
         """Return the start times that `mesos-py queue` expects, by submission number."""
-        entries = self._repeat(self._operator.queue).entries
+        try:
+            entries = self._repeat(self._operator.queue).entries
+        except UnsupportedProtocol:
+            return {}  # Release 0.4.0 has no estimates.
         return {each.number: each.start_time for each in entries if each.number and each.start_time}
 
     def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[types_pb2.Resource]]:

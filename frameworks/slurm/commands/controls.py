@@ -9,6 +9,7 @@ from typing import Any
 
 from frameworks.jobs.client import JobClient, Submission
 from frameworks.slurm.commands import cluster, submitting
+from frameworks.slurm.commands.console import complain
 from frameworks.slurm.core import batch, job_ids, ranges, signals, values
 from frameworks.slurm.core.dates import parse_begin
 from frameworks.slurm.core.errors import SlurmError, invalid
@@ -80,6 +81,8 @@ def _apply(
         _update(client, fields, job, indices, waits=waits)
     elif verb == "top":
         client.move_to_front(job.number)
+    elif verb != "release" and not waits and job.end_time is None:
+        complain("scontrol", f"job {job.number} has already started, and keeps running", "warning")
     elif verb != "release":
         client.hold(job.number)
     elif waits and job.start_at:

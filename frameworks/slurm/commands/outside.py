@@ -18,6 +18,7 @@ from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import channel, host, limits, link, shells, stand_in
 from frameworks.slurm.node.remote import Request
+from mesos_py.cli import process
 from mesos_py.errors import Forbidden, MesosPyError, Unauthenticated, Unavailable
 
 _FIRST_CONNECTION_S, _CLOSE_S, _RETRY_S, _SECOND_INTERRUPT_S = 90, 10, 1, 1
@@ -56,6 +57,7 @@ def _close_stdin() -> None:
 
 
 def _run(session: _Session, request: Request) -> int:
+    process.resume_gc()
     # Avoid asyncio.run, which would wait for the thread that reads stdin.
     code = asyncio.new_event_loop().run_until_complete(session.run(request))
     return code if code >= 0 else 128 - code

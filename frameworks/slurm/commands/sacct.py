@@ -14,8 +14,8 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 PARSER = Parser(
     "j,jobs+ u,user,uid+ a,allusers name+ s,state+ r,partition+ A,account,accounts+ N,nodelist+ "
     "M,clusters= L,allclusters S,starttime= E,endtime= o,format,fields+ b,brief e,helpformat "
-    "X,allocations n,noheader p,parsable P,parsable2 delimiter= units= array local h,help "
-    "l,long D,duplicates T,truncate noconvert q,qos+ federation"
+    "X,allocations n,noheader p,parsable P,parsable2 delimiter= units= array local h,help",
+    "l,long D,duplicates T,truncate noconvert q,qos+ federation",
 )
 USAGE = "[OPTIONS]"
 

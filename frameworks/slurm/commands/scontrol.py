@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import time
+from collections.abc import Callable
 
 from frameworks.slurm.commands import cluster, controls
 from frameworks.slurm.commands.console import VERSION, show
@@ -37,7 +38,7 @@ def _uid(user: str) -> int | None:
         return None
 
 
-def _jobs(names: str) -> list[list[str]]:
+def _jobs(options: Options, names: str) -> list[list[str]]:
     ids = job_ids.parse(names) or None
     since = None if ids else time.time() - jobs.MIN_JOB_AGE_S
     listing = cluster.query(lambda client: cluster.listing(client, ids, {}, since=since), ids)
@@ -45,9 +46,10 @@ def _jobs(names: str) -> list[list[str]]:
         if not job_ids.resolve(each, listing.submissions):
             raise UnknownJob(each.text)
     found = jobs.fold(jobs.of_listing(listing, ids))
-    return [queue.describe(j, _uid(j.submission.user)) for j in found] or [
-        ["No jobs in the system"]
+    blocks = [
+        queue.describe(j, _uid(j.submission.user), details="details" in options) for j in found
     ]
+    return blocks or [["No jobs in the system"]]
 
 
 def _nodes(names: str) -> list[list[str]]:
@@ -58,10 +60,15 @@ def _nodes(names: str) -> list[list[str]]:
 
 
 def _partitions(name: str) -> list[list[str]]:
-    found = partitions.by_partition(cluster.query(cluster.nodes))
+    nodes, limits = cluster.query(lambda client: (cluster.nodes(client), client.time_limits()))
+    found = partitions.by_partition(nodes)
     if name and name not in found:
         raise SlurmError(f"Partition {name} not found")
-    return [partitions.describe_partition(*each) for each in found.items() if name in ("", each[0])]
+    return [
+        partitions.describe_partition(*each, limits)
+        for each in found.items()
+        if name in ("", each[0])
+    ]
 
 
 def _reservations(name: str) -> list[list[str]]:
@@ -81,9 +88,8 @@ def _show(options: Options, what: str, names: str) -> list[str]:
         cluster.query(lambda client: client.roles())
         title = f"Configuration data as of {date_text(time.time())}"
         return [title, *(f"{key:23} = {value}" for key, value in _CONFIG.items())]
-    known = {
-        "job": _jobs,
-        "jobid": _jobs,
+    known: dict[str, Callable[[str], list[list[str]]]] = {
+        **dict.fromkeys(("job", "jobid"), lambda ids: _jobs(options, ids)),
         "node": _nodes,
         "part": _partitions,
         "partition": _partitions,

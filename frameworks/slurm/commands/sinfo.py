@@ -5,13 +5,13 @@ import time
 
 from frameworks.slurm.commands import cluster
 from frameworks.slurm.commands.console import iterate
-from frameworks.slurm.core import defaults, partitions, tables, values
+from frameworks.slurm.core import defaults, partitions, policies, tables, values
 from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
     "p,partition+ n,nodes+ t,states+ M,clusters= o,format= O,Format= S,sort= N,Node l,long "
-    "s,summarize h,noheader a,all e,exact R,list-reasons local d,dead r,responding i,iterate= "
-    "noconvert hide federation"
+    "s,summarize h,noheader a,all e,exact R,list-reasons local",
+    "d,dead r,responding i,iterate= T,reservation noconvert hide federation",
 )
 USAGE = "[OPTIONS]"
 
@@ -26,7 +26,10 @@ def run(options: Options, operands: list[str]) -> int:
 
 
 def _table(options: Options) -> tables.Table:
-    table = partitions.lines(cluster.query(cluster.nodes), options)
+    if "reservation" in options:
+        return tables.Table(policies.lines(cluster.query(lambda c: c.reservations()), options), [])
+    nodes, limits = cluster.query(lambda client: (cluster.nodes(client), client.time_limits()))
+    table = partitions.lines(nodes, options, limits)
     if options.keys() & {"long", "iterate"} and "noheader" not in options:
         table.insert(0, time.ctime())
     return table

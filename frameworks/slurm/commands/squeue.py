@@ -14,7 +14,8 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 PARSER = Parser(
     "j,jobs+ u,user,users+ me n,name+ t,state,states+ p,partition,partitions+ A,account,accounts+ "
     "w,nodelist,nodes+ M,clusters= o,format= O,Format= S,sort= l,long h,noheader r,array a,all "
-    "only-job-state local start i,iterate= q,qos+ R,reservation= noconvert hide federation"
+    "only-job-state local start",
+    "i,iterate= q,qos+ R,reservation= noconvert hide federation",
 )
 USAGE = "[OPTIONS]"
 
@@ -41,6 +42,10 @@ def _table(options: Options) -> tables.Table:
         raise UnknownJob(ids[0].text)
     if any(each.tasks is not None and len(each.tasks) == 1 for each in ids or ()):
         options["array"] = ""
+    if "start" in options:
+        starts = cluster.query(lambda client: client.expected_starts())
+        for each in listing.submissions:
+            each.start_at = starts.get(each.number, each.start_at)
     table = queue.lines(jobs.of_listing(listing, ids), options)
     if options.keys() & {"long", "iterate"} and "noheader" not in options:
         table.insert(0, time.ctime(listing.time))

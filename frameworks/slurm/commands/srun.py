@@ -11,7 +11,6 @@ from frameworks.slurm.core.errors import SlurmError, invalid
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, step
 from frameworks.slurm.node.registry import Registry
-from mesos_py.cli import process
 
 PARSER = job_options.SRUN
 USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
@@ -49,7 +48,6 @@ def _run_in_other_job(text: str, options: Options, argv: list[str], own: Variabl
         reason = f"Job is {found[0].state}" if found else "Invalid job id specified"
         hint = "" if "jobid" in options else ". To get a new job, unset SLURM_JOB_ID"
         raise SlurmError(f"Unable to confirm allocation for job {text}: {reason}{hint}")
-    process.resume_gc()
     return outside.run_step(found[0].number, found[0].record, options, argv, own, is_last=False)
 
 

@@ -6,7 +6,8 @@ from frameworks.slurm.core.options import Options, Parser, refuse_operands
 
 PARSER = Parser(
     "U,Users u,user,users+ A,account,accounts+ M,clusters= o,format+ n,h,noheader "
-    "p,parsable P,parsable2 a,all l,long"
+    "p,parsable P,parsable2",
+    "a,all l,long",
 )
 USAGE = "[OPTIONS]"
 _DEFAULT = "Account%-20,User,RawShares,NormShares,EffectvUsage"

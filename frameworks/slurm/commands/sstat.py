@@ -21,10 +21,10 @@ USAGE = "[OPTIONS] -j JOB_ID[.STEP]"
 def _measure(client: JobClient, wanted: job_ids.JobId) -> list[jobs.Job]:
     found = jobs.of_listing(cluster.listing(client, [wanted], {}), [wanted])
     running = [job for job in found if job.state in ("RUNNING", "COMPLETING")]
-    usage = client.usage(running[0].submission.number) if running else {}
+    usage = {n: client.usage(n) for n in {job.submission.number for job in running}}
     for job in running:
-        job.step = f".{wanted.step or 'batch'}"
-        if used := usage.get(job.record.index):
+        job.step = f".{wanted.step or job.step_name}"
+        if used := usage[job.submission.number].get(job.record.index):
             job.record = replace(job.record, **used._asdict())
     return running
 

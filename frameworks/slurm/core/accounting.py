@@ -80,7 +80,7 @@ _OF_JOBS = (
 _COLUMNS = (
     Column("JobID", -12, lambda j: j.id + j.step),
     Column("JobIDRaw", -12, lambda j: f"{j.number}{j.step}"),
-    Column("JobName", 10, lambda j: j.step[1:] or j.submission.name),
+    Column("JobName", 10, lambda j: j.step.lstrip(".0") or j.submission.name),
     Column("Account", 10, lambda j: j.submission.role),
     Column("Cluster", 10, lambda _: CLUSTER),
     Column("State", 10, lambda j: "CANCELLED" if j.step and j.state in _STOPPED else j.state),
@@ -132,7 +132,13 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> tables
     presets = {"brief": "JobID,State,ExitCode", "long": _LONG, "format": options.get("format", "")}
     text = " ".join(presets[name] for name in options if name in presets)
     chosen = columns(text or _DEFAULT, options)
-    found = jobs.of_listing(listing, ids and [e for e in ids if e.step in (None, "batch")])
+    found = jobs.of_listing(listing, ids)
+    if ids:
+        named = {
+            step: jobs.numbers((e for e in ids if e.step in (None, step)), listing)
+            for step in ("batch", "0")
+        }
+        found = [job for job in found if job.number in named[job.step_name]]
     for job in found:
         # Slurm's sacct never reports COMPLETING, so clients would not recognize that state.
         if job.state == "COMPLETING":
@@ -149,5 +155,5 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> tables
             rows.append(job)
         if "allocations" not in options and job.start_s is not None:
             rows.append(step := Job(job.submission, job.record, job.tasks, job.now_s))
-            step.state, step.step = job.state, ".batch"
+            step.state, step.step = job.state, f".{job.step_name}"
     return tables.report(chosen, rows, options)

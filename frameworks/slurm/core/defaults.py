@@ -21,14 +21,14 @@ _SUPPORTED = {
     "SLURM": "account constraint cpu-bind kill-bad-exit:kill-on-bad-exit labelio:label overlap "
     "partition timelimit:time reservation mpi-type:mpi",
     "SQUEUE": "account array format format2:Format names:name partition sort states:state "
-    "users:user",
+    "users:user qos",
 }
 # Slurm's variables that are rejected as unsupported. Other unknown names are ignored, because
 # scripts define their own variables, such as SBATCH_OPTIONS.
 _REFUSED = {
     "SBATCH": "batch burst-buffer container",
     "SCANCEL": "interactive qos wckey",
-    "SQUEUE": "licenses qos",
+    "SQUEUE": "licenses",
 }
 _LAYOUTS = ("format", "Format", "long", "start", "summarize", "list-reasons")
 _FLAGS = ("batch", "full", "label", "overlap")

@@ -149,6 +149,16 @@ class Job:
         return None if self.state == "PENDING" else self.record.start_time
 
     @property
+    def expected_start_s(self) -> float | None:
+        planned_s = self.submission.start_at or 0
+        return planned_s if self.state == "PENDING" and planned_s >= self.now_s else self.start_s
+
+    @property
+    def step_name(self) -> str:
+        """The name of the one step that stands for all processes of the job."""
+        return "0" if self.detail("holder") else "batch"
+
+    @property
     def elapsed_s(self) -> int:
         start_s = self.start_s
         return 0 if start_s is None else max(0, int((self.record.end_time or self.now_s) - start_s))
@@ -172,6 +182,8 @@ class Job:
         """Slurm's reason code for why the job is pending or has ended."""
         cause = _cause_of(self.record)
         if self.state == "PENDING":
+            if cause == "dependency" and self.detail("array-job") and not self.submission.after:
+                cause = "limit"
             return _WAITS.get(cause, "None")
         if cause == "dependency":
             return "DependencyNeverSatisfied"

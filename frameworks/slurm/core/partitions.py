@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import NamedTuple
 
+from frameworks.jobs.client import TimeLimits
 from frameworks.slurm.core import ranges, tables
 from frameworks.slurm.core.allocation import default_mem_per_cpu
 from frameworks.slurm.core.environment import CLUSTER
@@ -12,7 +13,7 @@ from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION, Node, Size
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.tables import Field, constant
-from frameworks.slurm.core.values import size_text
+from frameworks.slurm.core.values import duration_text, size_text
 
 _CODES = {"idle": "idle", "mixed": "mix", "allocated": "alloc", "down": "down"}
 _CODES |= {"draining": "drng", "drained": "drain"}
@@ -35,6 +36,7 @@ class _Group(NamedTuple):
 
     partition: str
     nodes: list[Node]
+    limits: TimeLimits
 
     @property
     def node(self) -> Node:
@@ -49,6 +51,10 @@ def _state(node: Node) -> str:
     return (
         "allocated" if node.used.cpus >= node.total.cpus else "mixed" if node.used.cpus else "idle"
     )
+
+
+def _limit(seconds: float | None, missing: str) -> str:
+    return duration_text(seconds, short=True) if seconds else missing
 
 
 def _features(node: Node) -> str:
@@ -102,8 +108,8 @@ _FIELDS = (
     ),
     Field("R", "PartitionName", "PARTITION", lambda g: g.partition),
     Field("a", "Available", "AVAIL", lambda _: "up"),
-    Field("l", "Time", "TIMELIMIT", lambda _: "infinite"),
-    Field("L", "DefaultTime", "DEFAULTTIME", lambda _: "n/a"),
+    Field("l", "Time", "TIMELIMIT", lambda g: _limit(g.limits.maximum, "infinite")),
+    Field("L", "DefaultTime", "DEFAULTTIME", lambda g: _limit(g.limits.default, "n/a")),
     Field("T", "StateLong", "STATE", lambda g: _state(g.node)),
     Field("t", "StateCompact", "STATE", lambda g: _CODES.get(_state(g.node), "n/a")),
     Field("E", "Reason", "REASON", lambda g: _REASONS.get(g.node.state, "none")),
@@ -168,24 +174,27 @@ def _matching(nodes: list[Node], options: Options) -> list[Node]:
     return nodes
 
 
-def lines(nodes: list[Node], options: Options) -> tables.Table:
-    """Return the output of sinfo."""
+def lines(nodes: list[Node], options: Options, limits: TimeLimits) -> tables.Table:
+    """Return the output of sinfo. Every partition shows the `limits` of the caller's role."""
     layout = tables.layout(options, _default_format(nodes, options), _FIELDS)
     shared = [field for field in layout.fields if field not in _SUMS]
     groups: dict[object, _Group] = {}
-    # A node can be in two partitions. If the output has no partition column, count the node only
-    # once.
+    # A node can be in several partitions. If the output has no partition column, count the node
+    # only once.
     counted: set[object] = set()
     for name, members in by_partition(_matching(nodes, options)).items():
         if "partition" in options and name not in items(options["partition"]):
             continue
         if not members and options.keys().isdisjoint(("Node", "list-reasons")):
-            groups[name] = _Group(name, [])
+            groups[name] = _Group(name, [], limits)
         for node in members:
-            key = ("Node" in options and id(node), *(f.value(_Group(name, [node])) for f in shared))
+            key = (
+                "Node" in options and id(node),
+                *(f.value(_Group(name, [node], limits)) for f in shared),
+            )
             if (key, id(node)) not in counted:
                 counted.add((key, id(node)))
-                groups.setdefault(key, _Group(name, [])).nodes.append(node)
+                groups.setdefault(key, _Group(name, [], limits)).nodes.append(node)
     rows = list(groups.values())
     keys = tables.sort(rows, options.get("sort", "N" if "Node" in options else ""), _FIELDS)
     return layout.lines(rows, options, keys)
@@ -207,13 +216,14 @@ def describe_node(node: Node) -> list[str]:
     ]
 
 
-def describe_partition(name: str, nodes: list[Node]) -> list[str]:
+def describe_partition(name: str, nodes: list[Node], limits: TimeLimits) -> list[str]:
     """Return the lines of `scontrol show partition`."""
     cpus, mem, gpus = (sum(int(node.total[at]) for node in nodes) for at in range(3))
     return [
         f"PartitionName={name}",
         f"Default={'YES' if name == DEFAULT_PARTITION else 'NO'}",
-        "DefaultTime=NONE MaxNodes=UNLIMITED MaxTime=UNLIMITED MaxCPUsPerNode=UNLIMITED",
+        f"DefaultTime={duration_text(limits.default) if limits.default else 'NONE'} "
+        f"MaxNodes=UNLIMITED MaxTime={duration_text(limits.maximum)} MaxCPUsPerNode=UNLIMITED",
         f"Nodes={','.join(node.host for node in nodes) or '(null)'}",
         f"State=UP TotalCPUs={cpus} TotalNodes={len(nodes)}",
         f"DefMemPerCPU={default_mem_per_cpu(nodes)} MaxMemPerNode=UNLIMITED",

@@ -8,7 +8,7 @@ from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.jobs import CODES, Job
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.tables import Field, constant
-from frameworks.slurm.core.values import duration_text, is_number, size_text
+from frameworks.slurm.core.values import duration_text, size_text
 
 _DEFAULT = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 _LONG = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
@@ -22,7 +22,8 @@ _NULL, _NEVER = "(null)", float("inf")
 def _dependency(job: Job) -> str:
     after = job.submission.after
     terms = (f"{_KINDS[e.outcome]}:{e.number + (e.index or 0)}(unfulfilled)" for e in after)
-    return ",".join(terms) or _NULL
+    is_singleton = job.reason == "Dependency" and not after
+    return "singleton(unfulfilled)" if is_singleton else ",".join(terms) or _NULL
 
 
 def _hosts_or_reason(job: Job) -> str:
@@ -40,10 +41,6 @@ def tres(job: Job, unit: str = "") -> str:
     return f"cpu={job.cpus},{gpus}mem={size_text(job.amount('mem') * nodes, unit)},node={nodes}"
 
 
-def _nice(job: Job) -> int:
-    return int(text) if is_number((text := job.detail("nice")).removeprefix("-")) else 0
-
-
 def _oversubscribe(job: Job) -> str:
     return "NO" if "exclusive" in job.submission.details else "OK"
 
@@ -55,7 +52,7 @@ def _short(seconds: float | None) -> str:
 FIELDS = (
     Field("i", "JobArrayID", "JOBID", lambda j: j.id, lambda j: j.number),
     Field("A", "JobID", "JOBID", lambda j: j.number),
-    Field("F", "ArrayJobID", "ARRAY_JOB_ID", lambda j: j.submission.number),
+    Field("F", "ArrayJobID", "ARRAY_JOB_ID", lambda j: j.array_number),
     Field("K", "ArrayTaskID", "ARRAY_TASK_ID", lambda j: j.task_text or "N/A", lambda j: j.tasks),
     Field("j", "Name", "NAME", lambda j: j.submission.name),
     Field("u", "UserName", "USER", lambda j: j.submission.user),
@@ -98,13 +95,13 @@ FIELDS = (
         lambda j: (j.left_s is None, j.left_s),
     ),
     Field("V", "SubmitTime", "SUBMIT_TIME", lambda j: date_text(j.submission.submit_time)),
-    Field("S", "StartTime", "START_TIME", lambda j: date_text(j.start_s, "N/A")),
+    Field("S", "StartTime", "START_TIME", lambda j: date_text(j.expected_start_s, "N/A")),
     Field("e", "EndTime", "END_TIME", lambda j: date_text(j.expected_end_s, "N/A")),
     Field("E", "Dependency", "DEPENDENCY", _dependency),
     Field("k", "Comment", "COMMENT", lambda j: j.detail("comment", _NULL)),
     Field("o", "Command", "COMMAND", lambda j: j.detail("command", _NULL)),
     Field("Z", "WorkDir", "WORK_DIR", lambda j: j.detail("chdir")),
-    Field("y", "Nice", "NICE", _nice),
+    Field("y", "Nice", "NICE", lambda j: j.submission.nice),
     Field("v", "Reservation", "RESERVATION", lambda j: j.detail("reservation", _NULL)),
     Field("h", "OverSubscribe", "OVER_SUBSCRIBE", _oversubscribe),
     constant("d", "MinTmpDisk", "MIN_TMP_DISK", 0),
@@ -159,12 +156,14 @@ def _allocation(job: Job) -> list[str]:
 def describe(job: Job, uid: int | None, *, details: bool = False) -> list[str]:
     """Return the lines of `scontrol show job`. `details` is its option `-d`."""
     submission, (code, signal) = job.submission, job.exit_status
-    array = f"ArrayJobId={submission.number} ArrayTaskId={job.task_text} " if job.tasks else ""
+    array = f"ArrayJobId={job.array_number} ArrayTaskId={job.task_text} " if job.tasks else ""
     optional = {
         "BatchHost": job.hosts.partition(",")[0],
         "Comment": job.detail("comment"),
         "StdErr": job.stream_path(1),
-        "StdIn": "/dev/null",
+        "Nice": submission.nice,
+        "Reservation": job.detail("reservation"),
+        "StdIn": job.detail("input", "/dev/null"),
         "StdOut": job.stream_path(0),
         "TresPerNode": _gres(job) if job.amount("gpus") else "",
         "SystemComment": job.record.message or submission.message * (job.state == "PENDING"),
@@ -175,11 +174,11 @@ def describe(job: Job, uid: int | None, *, details: bool = False) -> list[str]:
         f"UserId={submission.user}({'N/A' if uid is None else uid}) Account={submission.role}",
         f"JobState={job.state} Reason={job.full_reason.replace(' ', '_')} "
         f"Dependency={_dependency(job)}",
-        f"Requeue={job.detail('requeue', '1')} Restarts={job.record.restarts} BatchFlag=1 "
-        f"ExitCode={code}:{signal}",
+        f"Requeue={job.detail('requeue', '1')} Restarts={job.record.restarts} "
+        f"BatchFlag={int(not job.detail('holder'))} ExitCode={code}:{signal}",
         f"RunTime={duration_text(job.elapsed_s)} TimeLimit={duration_text(job.limit_s)}",
         f"SubmitTime={date_text(submission.submit_time)}",
-        f"StartTime={date_text(job.start_s)} EndTime={date_text(job.expected_end_s)}",
+        f"StartTime={date_text(job.expected_start_s)} EndTime={date_text(job.expected_end_s)}",
         f"Partition={job.partition}",
         f"ReqNodeList={job.detail('nodelist', _NULL)} ExcNodeList={job.detail('exclude', _NULL)}",
         f"NodeList={job.hosts or _NULL}",

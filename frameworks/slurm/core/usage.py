@@ -68,7 +68,8 @@ def columns(unit: str) -> list[Column]:
         Column("AveRSS", 10, mem),
         Column("AveCPU", 10, mean_cpu),
         Column("MinCPU", 10, cpu),
-        Column("TotalCPU", 10, lambda j: _cpu_text(j.record.cpu_time if j.start_s else 0)),
+        # Like Slurm, print zero for an unmeasured job. reportseff fails on an empty value.
+        Column("TotalCPU", 10, lambda j: _cpu_text(j.record.cpu_time or 0)),
         Column("UserCPU", 10, lambda j: _cpu_text(_user_s(j))),
         Column("SystemCPU", 10, lambda j: _cpu_text(j.record.system_cpu_time)),
         Column("TRESUsageInAve", 14, lambda j: _tres(cpu=mean_cpu(j), mem=mem(j))),

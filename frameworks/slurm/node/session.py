@@ -19,6 +19,8 @@ from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import host
 from frameworks.slurm.node.registry import Registry
 
+_LINGER_S = 2
+
 
 async def _serve(listener: socket.socket, task: Variables, registry: Registry) -> int:
     """Run the client's command, and return its exit code.
@@ -60,6 +62,10 @@ def _be_daemon(listener: socket.socket, task: Variables, *, ends_job: bool) -> N
     finally:
         if ends_job:
             registry.release(code if code >= 0 else 128 - code)
+        # Without cgroups, the agent counts a daemon's usage only if the daemon outlives `main`.
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        os.closerange(3, 1024)
+        time.sleep(_LINGER_S)
         os._exit(0)
 
 

@@ -2,6 +2,7 @@
 
 import subprocess
 
+from tests.kit.cluster import Cluster
 from tests.kit.terminal import Terminal
 from tests.kit.waiting import LIMIT_S
 
@@ -71,14 +72,26 @@ def test_interactive_shell_has_a_terminal_and_starts_steps(env, tmp_path):
         assert terminal.is_restored()
 
 
-def test_relayed_srun_loses_nothing_in_a_restart_of_the_master(cluster, env, tmp_path):
+def test_srun_loses_nothing_in_restarts_of_the_master_and_the_agent(env, tmp_path):
     pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
-    env |= {"MESOS_PY_RELAY": "always"}
-    with subprocess.Popen(["srun", "cat"], env=env, cwd=tmp_path, bufsize=0, **pipes) as srun:
-        srun.stdin.write(b"before\n")
-        assert srun.stdout.readline() == b"before\n"
-        cluster.master.kill()
-        srun.stdin.write(b"during\n")
-        cluster.master.start()
-        assert srun.communicate(b"after\n", 3 * LIMIT_S)[0] == b"during\nafter\n"
-    assert srun.returncode == 0
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.start_agent(tasks_on_exit="keep")
+        env |= {"MESOS_PY_RELAY": "always", "MESOS_PY_MASTER": cluster.address}
+        with subprocess.Popen(["srun", "cat"], env=env, cwd=tmp_path, bufsize=0, **pipes) as srun:
+            srun.stdin.write(b"before\n")
+            assert srun.stdout.readline() == b"before\n"
+            for daemon in (cluster.master, agent):
+                daemon.kill()
+                srun.stdin.write(b"during\n")
+                daemon.start()
+                assert srun.stdout.readline() == b"during\n"
+            assert srun.communicate(b"after\n", LIMIT_S)[0] == b"after\n"
+        assert srun.returncode == 0
+
+
+def test_short_srun_reports_the_memory_of_its_task(shell):
+    (peak,) = shell("""
+    srun -J measured "$PYTHON" -c 'b"x" * (100 << 20)'
+    sacct -nP --name measured --noconvert -o MaxRSS | grep .
+    """)
+    assert int(peak) > 100 << 20

@@ -262,7 +262,7 @@ def test_reservation_and_time_limits_of_a_role_apply_to_a_job(shell):
     mesos-py roles set '*' --max-time-limit 1h >&2; await 'sinfo -ho %l | grep 1:00:00'
     sbatch --test-only -t 61 --wrap true || echo refused
     id=$(sbatch --parsable -H -t 90 --time-min=5 --wrap true); squeue -hj $id -o %l; scancel $id
-    mesos-py roles set '*' --max-time-limit none >&2; await 'sinfo -ho %l | grep infinite'
+    mesos-py roles set '*' --no-max-time-limit >&2; await 'sinfo -ho %l | grep infinite'
     mesos-py calendar create course --role lab --hosts 127.0.0.3 --start now --duration 1h >&2
     srun --reservation=course printenv SLURM_JOB_ACCOUNT SLURMD_NODENAME
     sinfo -hT | grep -c course; scontrol show res | grep -o 'Accounts=lab'

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from frameworks.jobs.client import Listing, Record, Submission
+from frameworks.jobs.client import Listing, Record, Submission, TimeLimits
 from frameworks.slurm.commands import sacct, sinfo, squeue
 from frameworks.slurm.core import accounting, dates, defaults, job_ids, jobs, partitions, queue
 from frameworks.slurm.core.errors import SlurmError
@@ -125,7 +125,7 @@ def test_sinfo_groups_nodes_by_the_printed_fields(line, expected):
         Node("a", {"partition": "gpu"}, "up", size, Size(1, 1, 0), size),
         Node("b", {}, "down", size, Size(0, 0, 0), size),
     ]
-    assert partitions.lines(nodes, sinfo.PARSER.parse(line.split())[0]) == expected
+    assert partitions.lines(nodes, sinfo.PARSER.parse(line.split())[0], TimeLimits()) == expected
 
 
 @pytest.mark.parametrize(
@@ -192,8 +192,8 @@ def test_sacct_prints_usage_in_the_formats_of_slurm(option, size):
     ]
 
 
-def test_sacct_leaves_unknown_usage_empty():
-    assert output(sacct, "-nP -j 1 -o MaxRSS,TotalCPU,AveCPU,TRESUsageInTot") == ["|||"] * 2
+def test_sacct_leaves_unknown_usage_empty_except_total_cpu():
+    assert output(sacct, "-nP -j 1 -o MaxRSS,TotalCPU,AveCPU,TRESUsageInTot") == ["|00:00:00||"] * 2
 
 
 def test_truncated_job_has_the_elapsed_time_within_the_period():
