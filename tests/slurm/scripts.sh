@@ -198,7 +198,7 @@ echo input | srun -n2 cat
 srun -n2 -o 'task-%t.out' printenv SLURM_PROCID
 srun sh -c 'exit $SLURM_PROCID'; echo $?
 srun -n1 sh -c 'kill -KILL $$'; echo $?
-srun -n9 true; echo $?
+too_many=9; srun -n$too_many true; echo $?
 END
 
 ### parallel_steps
