@@ -40,7 +40,7 @@ def obstacle(options: Mapping[str, Any], given: set[str]) -> str:
 
 
 def _srun(options: Mapping[str, Any], given: set[str]) -> list[str]:
-    words = {
+    flags = {
         "mpi": "pmix" if options["backend"] == "openmpi" else "pmi2",
         "ntasks": options["ranks"],
         "ntasks-per-node": 1 if options["placement"] == "one-per-agent" else options["ppn"],
@@ -51,7 +51,7 @@ def _srun(options: Mapping[str, Any], given: set[str]) -> list[str]:
         "input": "0",
     }
     label = ["--label"] if options["prefix"] else []
-    return ["srun", *label, *(f"--{name}={value}" for name, value in words.items() if value)]
+    return ["srun", *label, *(f"--{name}={value}" for name, value in flags.items() if value)]
 
 
 def run(options: Mapping[str, Any], given: set[str], env: Mapping[str, str]) -> int:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
 from frameworks.jobs.client.submissions import lacks_submissions
-from mesos_py.errors import InvalidValue, NotFound, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.operator import MAX_FILTER_IDS
 from mesos_py.v1 import operator_pb2 as op
@@ -158,7 +158,7 @@ class ClusterCalls(Connection):
         """Return the start times that `mesos-py queue` expects, by submission number."""
         try:
             entries = self._repeat(self._operator.queue).entries
-        except UnsupportedProtocol:
+        except InvalidValue:
             return {}  # Release 0.4.0 has no estimates.
         return {each.number: each.start_time for each in entries if each.number and each.start_time}
 

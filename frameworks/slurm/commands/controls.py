@@ -20,30 +20,30 @@ _FIELDS = ("TimeLimit", "StartTime", "JobName", "Nice", "Dependency", "ArrayTask
 _ALIASES = {"job": "jobid", "name": "jobname", "time": "timelimit", "eligibletime": "starttime"}
 
 
-def _parse(verb: str, words: list[str]) -> tuple[list[job_ids.JobId], Options]:
+def _parse(verb: str, arguments: list[str]) -> tuple[list[job_ids.JobId], Options]:
     """Return the jobs that a subcommand names, and its other fields by lowercase name."""
     ids, fields = [], {}
     allowed = _FIELDS if verb == "update" else ()
-    for word in words:
-        key, has_value, value = word.partition("=")
+    for argument in arguments:
+        key, has_value, value = argument.partition("=")
         if key[-1:] in ("+", "-"):
             key, value = key[:-1], key[-1] + value
         name = _ALIASES.get(key.lower(), key.lower())
         if name == "jobid" or not has_value:
-            ids += job_ids.parse(value if name == "jobid" else word)
+            ids += job_ids.parse(value if name == "jobid" else argument)
         elif name in map(str.lower, allowed):
             fields[name] = value
         else:
             known = ", ".join(("JobId", *allowed))
-            raise SlurmError(f"{word!r} is not supported by mesos-py; {verb} takes {known}")
+            raise SlurmError(f"{argument!r} is not supported by mesos-py; {verb} takes {known}")
     if not ids or (allowed and not fields):
         raise SlurmError(f"{verb} needs {'a field to change' if ids else 'a job ID'}")
     return ids, fields
 
 
-def run(verb: str, words: list[str]) -> None:
+def run(verb: str, arguments: list[str]) -> None:
     """Apply one of VERBS to each named job."""
-    ids, fields = _parse(verb, words)
+    ids, fields = _parse(verb, arguments)
     if verb == "requeue" and cluster.own_number():
         # A job that requeues itself gets SIGTERM before the reply arrives. If the signal ended this
         # process, submitit would record the job as failed.

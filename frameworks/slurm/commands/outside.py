@@ -24,10 +24,9 @@ from mesos_py.errors import Forbidden, MesosPyError, Unauthenticated, Unavailabl
 _FIRST_CONNECTION_S, _CLOSE_S, _RETRY_S, _SECOND_INTERRUPT_S = 90, 10, 1, 1
 
 
-def run_step(
-    number: int, record: Record, options: Options, argv: list[str], own: Variables, *, is_last: bool
-) -> int:
-    """Run a step in a job, and return its exit code. With `is_last`, the job then ends."""
+def run_step(number: int, record: Record, options: Options, argv: list[str], own: Variables) -> int:
+    """Run a step in a job, and return its exit code. With `owns-job`, the job then ends."""
+    is_last = "owns-job" in options
     variables = environment.inheritable(own)
     if "jobid" not in options and not is_last:
         kept = ("SLURM_", environment.IN_STEP)

@@ -23,12 +23,13 @@ def _run_in_new_job(options: Options, argv: list[str], own: Variables) -> int:
 
     options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
     of_step = {name: value for name, value in options.items() if name in job_options.OF_STEP}
+    of_step["owns-job"] = ""
     if "test-only" in options:
         with submitting.prepared(options, own, "srun") as draft:
             return draft.test()
     with allocating.job("srun", options, own) as job:
         try:
-            code = outside.run_step(job.number, job.record, of_step, argv, own, is_last=True)
+            code = outside.run_step(job.number, job.record, of_step, argv, own)
         except SlurmError as error:
             raise SlurmError(job.failure() or error) from None
         if failure := job.failure():
@@ -48,7 +49,7 @@ def _run_in_other_job(text: str, options: Options, argv: list[str], own: Variabl
         reason = f"Job is {found[0].state}" if found else "Invalid job id specified"
         hint = "" if "jobid" in options else ". To get a new job, unset SLURM_JOB_ID"
         raise SlurmError(f"Unable to confirm allocation for job {text}: {reason}{hint}")
-    return outside.run_step(found[0].number, found[0].record, options, argv, own, is_last=False)
+    return outside.run_step(found[0].number, found[0].record, options, argv, own)
 
 
 def run(given: Options, argv: list[str]) -> int:

@@ -36,15 +36,15 @@ def refusals(script: str, settings: Variables, mem: float) -> Iterator[str]:
 
 
 def _check(text: str, job: Variables | None) -> None:
-    words: list[str] = []
+    tokens: list[str] = []
     lexer = shlex.shlex(text, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
     try:
-        words.extend(lexer)
+        tokens.extend(lexer)
     except ValueError:
-        words.append("$")  # The quoted text continues on the next line.
+        tokens.append("$")  # The quoted text continues on the next line.
     options, argv = job_options.SRUN.parse(
-        "$" if re.match(r"-(-[^=]*)?\$", w) else w for w in words
+        "$" if re.match(r"-(-[^=]*)?\$", w) else w for w in tokens
     )
     known = {k: v for k, v in options.items() if k not in _UNKNOWABLE and not set(v) & set("$`")}
     if argv:

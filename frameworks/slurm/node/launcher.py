@@ -21,7 +21,7 @@ _POLL_S = 0.02
 _FLUSH_S = 5
 # The job of an srun ends if srun has not connected after this time.
 _UNCLAIMED_S = 120
-# A stop signal this close to the announced time limit is put down to the limit.
+# A stop signal this close to the announced time limit is attributed to the limit.
 _LIMIT_MARGIN_S = 5
 
 

@@ -95,3 +95,8 @@ def test_short_srun_reports_the_memory_of_its_task(shell):
     sacct -nP --name measured --noconvert -o MaxRSS | grep .
     """)
     assert int(peak) > 100 << 20
+
+
+def test_tasks_of_srun_keep_the_variables_of_mesos_py_run(shell):
+    show = "echo $MESOS_PY_INSTANCE/$MESOS_PY_INSTANCES $MESOS_PY_LOCAL_RANK"
+    assert shell(f"srun -N2 -n3 sh -c '{show}' | sort") == ["0/3 0", "1/3 1", "2/3 0"]
