@@ -52,12 +52,11 @@ class Step:
     """
 
     def __init__(self, options: Options, job: Variables) -> None:
-        inherited = ["distribution", "overcommit"]
+        names = {"distribution": "SLURM_DISTRIBUTION", "overcommit": "SLURM_OVERCOMMIT"}
         if options.keys().isdisjoint(GPU_OPTIONS):
-            inherited += ["gpus-per-task", "gpu-bind"]
+            names |= {"gpus-per-task": "SLURM_GPUS_PER_TASK", "gpu-bind": "SLURM_GPU_BIND"}
             if "SLURM_NTASKS_PER_GPU" in job and "ntasks-per-gpu" not in options:
                 job = {"SLURM_GPU_BIND": f"single:{job['SLURM_NTASKS_PER_GPU']}"} | job
-        names = {name: f"SLURM_{name.upper().replace('-', '_')}" for name in inherited}
         self._job = job
         self._options = {name: job[key] for name, key in names.items() if key in job} | options
         self._hosts = job["SLURM_JOB_NODELIST"].split(",")
