@@ -85,10 +85,10 @@ def test_cancelled_task_has_its_usage(site):
 
 @pytest.mark.parametrize("site", ["cgroups"], indirect=True)
 def test_peak_after_an_oom_kill_is_the_limit(site):
-    record = site.result(
-        site.submit(f"({USE} end; touch end) | ({USE} end; touch end); false", mem=150)
-    )
-    assert (record.cause, record.peak_memory) == ("memory", pytest.approx(150 * MB, rel=0.05))
+    part = f"({USE} end; echo $? >> end)"
+    record = site.result(site.submit(f"{part} | {part}", mem=150))
+    assert "137" in (site.home / "end").read_text().split()
+    assert record.peak_memory == pytest.approx(150 * MB, rel=0.05)
 
 
 @pytest.mark.parametrize("command", [USE, f"setsid {USE} never >/dev/null 2>&1 &"])
