@@ -138,6 +138,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     if filled or before[-1] != attempt.lost_s:
         s.demand_changed(framework)
     attempt.confirmed, attempt.reported = True, status.state
+    if status.state == states.TASK_KILLING and status.reason == TaskStatus.REASON_AGENT_DRAINING:
+        gangs.on_drain(s, job, attempt)
 
 
 def _set_message(attempt: Attempt, status: TaskStatus) -> None:

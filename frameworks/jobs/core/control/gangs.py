@@ -20,12 +20,13 @@ from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Version,
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE, TASK_UNREACHABLE
+from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE, TASK_KILLED, TASK_UNREACHABLE
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
 
 UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
+_DRAINED: Final = TaskStatus(state=TASK_KILLED, reason=TaskStatus.REASON_AGENT_DRAINING)
 # A function that returns whether a gang would fit on the reachable agents if they were idle.
 CouldFit: TypeAlias = Callable[[State, Job, Version], bool]
 
@@ -68,6 +69,16 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
             job.suspects[attempt.agent_id] = s.now_s
     results.record_verdict(s, job, run, attempt, status)
     abort(s, job, run)
+
+
+def on_drain(s: State, job: Job, attempt: Attempt) -> None:
+    """Stop a gang when a drain signals one member, because a checkpoint needs all members."""
+    limit_s = attempt.extended_s or job.version_of(attempt).spec.timeout_s
+    # A draining agent gives the same reason for a task that has reached its time limit.
+    is_overdue = limit_s is not None and s.now.wall_s >= attempt.start_s + limit_s
+    if (run := run_of(job, attempt)) is not None and run.next_index and not is_overdue:
+        attempt.message = f"Its agent was drained (on {agent_name(attempt.host)})"
+        on_end(s, job, run, attempt, _DRAINED)
 
 
 def restart(s: State, job: Job, run: Run, message: str) -> None:

@@ -142,3 +142,19 @@ def test_kill_mode_reaches_the_task_and_changing_it_restarts_nothing():
     assert (change["restarts"], change["warnings"][0].partition(":")[0]) == (0, "kill_mode")
     with pytest.raises(InvalidValue, match=r"kill_mode.*mixed"):
         world.apply(batch(kill_mode="mixed"))
+
+
+@pytest.mark.parametrize(("rerun", "state"), [(True, "running"), (False, "failed")])
+def test_drain_of_one_member_signals_the_whole_gang_at_once(rerun, state):
+    world = World()
+    job = batch(command="stop_s=20", instances=2, cpus=4, gang=True, kill_grace="30s", rerun=rerun)
+    world.request("POST", "/submissions", {"job": job})
+    world.run_for(5)
+    members = world.alive()
+
+    world.drain(members[1].host)
+    world.run_for(3)
+    assert [(each.alive, len(each.signals)) for each in members] == [(True, 1)] * 2
+
+    world.run_for(60)
+    assert world.request("GET", "/submissions")["submissions"][0]["state"] == state
