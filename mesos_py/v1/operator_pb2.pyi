@@ -1208,6 +1208,7 @@ class Response(_message.Message):
             LENT_CPUS_FIELD_NUMBER: _builtins.int
             SERVICE_INSTANCES_FIELD_NUMBER: _builtins.int
             EVACUATING_FIELD_NUMBER: _builtins.int
+            KEPT_FOR_GPUS_FIELD_NUMBER: _builtins.int
             active: _builtins.bool
             version: _builtins.str
             pid: _builtins.str
@@ -1263,6 +1264,10 @@ class Response(_message.Message):
             def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]:
                 """`total_resources` includes the withheld devices."""
 
+            @_builtins.property
+            def kept_for_gpus(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]:
+                """The CPUs and memory that work without GPUs cannot use while all GPUs are free."""
+
             def __init__(
                 self,
                 *,
@@ -1290,10 +1295,11 @@ class Response(_message.Message):
                 lent_cpus: _builtins.float | None = ...,
                 service_instances: _builtins.int | None = ...,
                 evacuating: _builtins.bool | None = ...,
+                kept_for_gpus: _abc.Iterable[_types_pb2.Resource] | None = ...,
             ) -> None: ...
             _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_evacuating", b"_evacuating", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "_service_instances", b"_service_instances", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "evacuating", b"evacuating", "lent_cpus", b"lent_cpus", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "service_instances", b"service_instances", "unreachable_time", b"unreachable_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_evacuating", b"_evacuating", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "_service_instances", b"_service_instances", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "evacuating", b"evacuating", "lent_cpus", b"lent_cpus", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "service_instances", b"service_instances", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_evacuating", b"_evacuating", "_lent_cpus", b"_lent_cpus", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "_service_instances", b"_service_instances", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "allocated_to_others", b"allocated_to_others", "capabilities", b"capabilities", "deactivated", b"deactivated", "devices", b"devices", "drain_info", b"drain_info", "evacuating", b"evacuating", "kept_for_gpus", b"kept_for_gpus", "lent_cpus", b"lent_cpus", "offered_resources", b"offered_resources", "offered_to_others", b"offered_to_others", "pid", b"pid", "problems", b"problems", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "service_instances", b"service_instances", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__deactivated: _TypeAlias = _typing.Literal["deactivated"]  # noqa: Y015
             _WhichOneofArgType__deactivated: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated"]  # noqa: Y015

@@ -27,6 +27,7 @@ class Agent:
         used: The resources that the tasks of all roles hold.
         system: The part of `used` that is held by the system jobs that the caller may see.
         hidden: The part of `used` that is held by roles that the caller may not see.
+        kept_for_gpus: What a job without GPUs cannot use while all GPUs are free.
     """
 
     id: str
@@ -40,6 +41,7 @@ class Agent:
     used: Mapping[str, float]
     system: Mapping[str, float]
     hidden: Mapping[str, float]
+    kept_for_gpus: Mapping[str, float] | None = None
 
 
 @dataclass
@@ -202,6 +204,7 @@ def _agent(agent: op.Response.GetAgents.Agent, system: Iterable[types_pb2.Resour
         used=_amounts([*agent.allocated_resources, *agent.allocated_to_others]),
         system=_amounts(system),
         hidden=_amounts(agent.allocated_to_others),
+        kept_for_gpus=_amounts(agent.kept_for_gpus) or None,
     )
 
 

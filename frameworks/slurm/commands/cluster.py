@@ -166,6 +166,6 @@ def nodes(client: JobClient, sample: int = 0) -> list[Node]:
     for agent in client.agents(sample=sample, sample_by=["partition"]):
         state = "down" if agent.state != "connected" else "up" if agent.active else "drain"
         room = {name: round(n - agent.system.get(name, 0), 3) for name, n in agent.total.items()}
-        sizes = map(_size, (agent.total, agent.used, room))
+        sizes = map(_size, (agent.total, agent.used, room, agent.kept_for_gpus or {}))
         found.append(Node(agent.host, agent.attributes, state, *sizes))
     return found

@@ -119,6 +119,11 @@ def _tasks(options: Options, nodes: int) -> int:
 def allocate(options: Options, cluster: list[Node]) -> Allocation:
     """Choose the number and size of nodes. Raises SlurmError if the job could never start."""
     _refuse_several(options, ("cpus-per-task", "cpus-per-gpu"))
+    hint = "see sinfo -N -l"
+    takes_gpus = is_exclusive(options) or gpu_count(options, 1, 1)
+    if not takes_gpus and any(node.kept_for_gpus.cpus for node in cluster):
+        cluster = [node.without_gpus() for node in cluster]
+        hint += "; a job without GPUs can use only half of a GPU node"
     choice = Choice(options, cluster)
     for nodes in (counts := _node_counts(options, choice)):
         tasks = _tasks(options, nodes)
@@ -137,7 +142,7 @@ def allocate(options: Options, cluster: list[Node]) -> Allocation:
     needs = [f"{n} {unit}" for n, unit in zip(size, ("CPUs", "MB", "GPUs"), strict=True) if n]
     raise SlurmError(
         f"Requested node configuration is not available: {counts[0]} node(s) with "
-        f"{', '.join(needs)} (see sinfo -N -l)"
+        f"{', '.join(needs)} ({hint})"
     )
 
 

@@ -40,6 +40,12 @@ class Node(NamedTuple):
     total: Size
     used: Size
     room: Size
+    kept_for_gpus: Size = Size(0, 0, 0)
+
+    def without_gpus(self) -> Node:
+        """Return the node as a job that asks for no GPUs can use it."""
+        cpus, mem, _ = self.kept_for_gpus
+        return self._replace(room=Size(self.room.cpus - cpus, self.room.mem - mem, self.room.gpus))
 
     @property
     def partitions(self) -> list[str]:
@@ -137,4 +143,5 @@ def _terms(constraint: str) -> list[str]:
 
 
 def _pattern(allowed: Iterable[str]) -> str:
-    return "|".join(map(re.escape, sorted(allowed)))
+    # Placement rules see a space after each comma of a set.
+    return "|".join(map(re.escape, sorted(allowed))).replace(",", ", ?")

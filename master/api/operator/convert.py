@@ -16,6 +16,7 @@ from mesos_py.base.clock import Now
 from mesos_py.model.task_states import is_terminal
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors, policy_to_proto
 from mesos_py.resources import Resources
+from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.reservation_keys import role_of
 from mesos_py.resources.vector import MILLI, total
 from mesos_py.v1 import operator_pb2 as op
@@ -87,6 +88,9 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
     )
     if lent := c.ledger.lent(agent.agent_id):
         message.lent_cpus = lent / MILLI
+    if c.options.filter_gpu_resources and (gpus := agent.total.plain.scalars.get("gpus")):
+        kept = kept_for_gpus(agent.total.plain.scalars, gpus)
+        message.kept_for_gpus.extend(Resources({n: m for n, m in kept.items() if m}).to_proto())
     for device in agent.devices:
         message.devices.add(**device._asdict())
     for check, text in agent.problems.items():
