@@ -269,6 +269,8 @@ class SubmissionCalls(DefinitionCalls):
         *,
         name: str | None = None,
         nice: int | None = None,
+        name_limit: int | None = None,
+        details: Mapping[str, str] | None = None,
         after: Iterable[Dependency | Receipt | int] | None = None,
         job: Mapping[str, object] | None = None,
     ) -> None:
@@ -277,7 +279,8 @@ class SubmissionCalls(DefinitionCalls):
         `job` may have `timeout`, `timeout_notice` and `parallel`. Running tasks keep their limits.
         """
         needed = None if after is None else [asdict(_dependency(each)) for each in after]
-        self._act(number, "update", None, name=name, nice=nice, after=needed, job=job or None)
+        plain = {"name": name, "nice": nice, "name_limit": name_limit, "details": details}
+        self._act(number, "update", None, **plain, after=needed, job=job or None)
 
     def extend(
         self, number: int, seconds: float, *, index: int | None = None, force: bool = False

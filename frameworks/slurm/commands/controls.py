@@ -12,7 +12,7 @@ from frameworks.slurm.commands import cluster, submitting
 from frameworks.slurm.commands.console import complain
 from frameworks.slurm.core import batch, job_ids, ranges, signals, values
 from frameworks.slurm.core.dates import parse_begin
-from frameworks.slurm.core.errors import SlurmError, invalid
+from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 
 VERBS = ("hold", "uhold", "release", "top", "requeue", "update")
@@ -127,13 +127,15 @@ def _changes(client: JobClient, fields: Options, job: Submission) -> dict[str, A
         changes["name"] = batch.printable(fields["jobname"])
     if "nice" in fields:
         changes["nice"] = values.number(fields, "nice", 100)
-    if batch.is_singleton(fields):
-        raise invalid("dependency", "singleton", "can be set only at submission")
     if "dependency" in fields:
         changes["after"] = submitting.dependencies(client, fields)
+        if "array-job" not in job.details or batch.is_singleton(fields):
+            changes["name_limit"] = int(batch.is_singleton(fields))
     if "arraytaskthrottle" in fields:
         limit = values.number(fields, "arraytaskthrottle") or job.count
         changes["job"]["parallel"] = min(limit, job.count)
+        if ids := job.details.get("array", "").partition("%")[0]:
+            changes["details"] = {**job.details, "array": ids + f"%{limit}" * (limit < job.count)}
     return changes
 
 

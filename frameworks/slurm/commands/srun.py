@@ -14,8 +14,6 @@ from frameworks.slurm.node.registry import Registry
 
 PARSER = job_options.SRUN
 USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
-# A shell profile sets the variables for these options for all srun calls, but means new jobs.
-_FOR_NEW_JOBS = ("time", "account", "partition", "constraint", "reservation")
 
 
 def _run_in_new_job(options: Options, argv: list[str], own: Variables) -> int:
@@ -66,8 +64,7 @@ def run(given: Options, argv: list[str]) -> int:
     if given.get("jobid") == current != "":
         del given["jobid"]
     is_step = bool(current) or "jobid" in given
-    preset = defaults.read("SLURM", own)
-    options = {k: v for k, v in preset.items() if not (is_step and k in _FOR_NEW_JOBS)} | given
+    options = defaults.of_srun(own, is_step=is_step) | given
     if own.pop("MESOS_PY_SLURM_BRACKETS", ""):
         options["label-format"] = "[{}] "  # The labels of `mesos-py mpi run`.
     step_options.check(options, argv)

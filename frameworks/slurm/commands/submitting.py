@@ -14,7 +14,7 @@ from frameworks.slurm.commands import cluster, packing
 from frameworks.slurm.core import batch, environment, job_ids, policies, values
 from frameworks.slurm.core.dates import parse_begin
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import SlurmError, invalid
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, shells
 from mesos_py.errors import InvalidValue
@@ -134,4 +134,9 @@ def prepared(options: Options, own: Variables, command: str) -> Iterator[Draft]:
     """Connect to the master, and check the options of a command against the cluster."""
     cluster.check_clusters(options)
     with cluster.session(lambda client: Draft(client, options, own, command)) as (_, draft):
-        yield draft
+        try:
+            yield draft
+        except InvalidValue as error:
+            if error.field == "timeout":
+                raise invalid("time", options.get("time", ""), error.reason) from None
+            raise

@@ -19,7 +19,9 @@ _SUPPORTED = {
     "SCANCEL": "account batch full name partition state user",
     "SINFO": "format partition sort",
     "SLURM": "account constraint cpu-bind kill-bad-exit:kill-on-bad-exit labelio:label overlap "
-    "partition timelimit:time reservation mpi-type:mpi",
+    "partition timelimit:time reservation mpi-type:mpi ntasks nnodes:nodes ntasks-per-node gres "
+    "gpus gpus-per-node gpus-per-task job-name",
+    "SRUN": "cpus-per-task",
     "SQUEUE": "account array format format2:Format names:name partition sort states:state "
     "users:user qos",
 }
@@ -31,6 +33,8 @@ _REFUSED = {
     "SQUEUE": "licenses",
 }
 _LAYOUTS = ("format", "Format", "long", "start", "summarize", "list-reasons")
+# Inside a job, srun's other variables describe the job, or are meant for new jobs.
+_FOR_STEPS = ("cpu-bind", "kill-on-bad-exit", "label", "overlap", "mpi", "cpus-per-task")
 _FLAGS = ("batch", "full", "label", "overlap")
 
 
@@ -49,6 +53,12 @@ def read(prefix: str, variables: Mapping[str, str]) -> Options:
         if value and not (option in _FLAGS and value.lower() in ("0", "f", "false", "no")):
             found[option] = value
     return found
+
+
+def of_srun(variables: Mapping[str, str], *, is_step: bool) -> Options:
+    """Return the defaults of srun for a step in an existing job, or for a new job."""
+    found = read("SLURM", variables) | read("SRUN", variables)
+    return {name: value for name, value in found.items() if name in _FOR_STEPS or not is_step}
 
 
 def apply(prefix: str, variables: Mapping[str, str], given: Options) -> Options:

@@ -14,6 +14,7 @@ from frameworks.slurm.core.steps import Step
 _CALL = re.compile(
     r"""(?:[^#"']*?[;&|({])?\s*(?:(?:if|then|else|do|time|exec|\w+=\S*)\s+)*srun\s"""
 )
+_HERE_DOCUMENT = re.compile(r"""<<-? *['"\\]?(\w+)\b(?s:.*?)\n\t*\1$""", re.MULTILINE)
 # These options name the job's hosts or another job, which are unknown at submission.
 _UNKNOWABLE = ("nodelist", "exclude", "jobid")
 
@@ -23,19 +24,19 @@ def refusals(script: str, settings: Variables, mem: float) -> Iterator[str]:
     hosts = [str(node) for node in range(int(settings["SLURM_JOB_NUM_NODES"]))]
     task = {"MESOS_PY_SUBMISSION": "0", "MESOS_PY_INSTANCE": "0"}
     job = environment.of_job(settings, task, hosts) | {"SLURM_JOB_ID": "ID", "mem": f"{mem:.0f}"}
-    number = 1
+    # A here-document may be mere text, or the script of another job.
+    number, script = 1, _HERE_DOCUMENT.sub(lambda found: "\n" * found[0].count("\n"), script)
     for line in re.split(r"(?<!\\)\n", script):
         if "srun" in line and (call := _CALL.match(line[:1000])):
             try:
-                # A here-document may be the script of another job, whose size is unknown.
-                _check(line[call.end() :].replace("\\\n", ""), None if "<<" in script else job)
+                _check(line[call.end() :].replace("\\\n", ""), job)
             except SlurmError as error:
                 reason = str(error).replace(" for job ID", "")
                 yield f"srun on line {number} of the script will be refused: {reason}"
         number += line.count("\n") + 1
 
 
-def _check(text: str, job: Variables | None) -> None:
+def _check(text: str, job: Variables) -> None:
     tokens: list[str] = []
     lexer = shlex.shlex(text, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
@@ -49,5 +50,5 @@ def _check(text: str, job: Variables | None) -> None:
     known = {k: v for k, v in options.items() if k not in _UNKNOWABLE and not set(v) & set("$`")}
     if argv:
         step_options.check(known, argv)
-        if job and known == options and "$" not in argv[0]:
+        if known == options and "$" not in argv[0]:
             Step(options, job)

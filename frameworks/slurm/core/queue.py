@@ -12,7 +12,7 @@ from frameworks.slurm.core.values import duration_text, size_text
 
 _DEFAULT = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 _LONG = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
-_START = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %R"
+_START = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R"
 # The only quality of service.
 QOS = "normal"
 _KINDS = {"success": "afterok", "failure": "afternotok", "any": "afterany"}

@@ -98,12 +98,12 @@ def _login_variables(task: Variables) -> Variables:
     return environment.unpack(output.partition(f"{_MARK}\n".encode())[2])
 
 
-def enter(directory: str) -> None:
+def enter(directory: str, where: str = "") -> None:
     """Change the working directory. Raises SlurmError."""
     try:
         os.chdir(directory)
     except OSError as error:
-        raise SlurmError(f"cannot enter {directory}: {error.strerror}") from None
+        raise SlurmError(f"cannot enter {directory}: {error.strerror}{where}") from None
 
 
 def open_stream(pattern: str, variables: Variables, mode: str) -> int:
@@ -150,6 +150,16 @@ def fork(streams: list[int]) -> int:
         for target, source in enumerate(streams):
             os.dup2(source, target)
     return pid
+
+
+def drop_terminal() -> None:
+    """Give up the controlling terminal, which stops a background process that uses it."""
+    import contextlib
+    import fcntl
+    import termios
+
+    with contextlib.suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
+        fcntl.ioctl(terminal, termios.TIOCNOTTY)
 
 
 def send(pid: int, number: int) -> bool:

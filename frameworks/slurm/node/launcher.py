@@ -174,7 +174,7 @@ def _run(task: Variables) -> int:
         shell, stderr = _start_script(task, settings, variables)
     code = _Supervisor(shell, registry, settings | job, stderr).run()
     # Check for OOM kills even after exit code 0, because scripts usually outlive a killed program.
-    if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]):
+    if kills := memory.oom_kills(task["MESOS_CONTAINER_ID"]) + memory.of_members(sandbox):
         reason = f"Out of memory: {kills} oom-kill event(s) in a job with {for_steps['mem']} MB"
         host.write_all(stderr, f"slurmstepd: error: {reason}\n".encode())
         raise OutOfMemory(reason)

@@ -26,3 +26,15 @@ def oom_kills(container_id: str, root: str = "") -> int:
             if "oom_kill" in words:
                 return int(words[words.index("oom_kill") + 1])
     return 0
+
+
+def add_member(sandbox: str, node: str, kills: int) -> None:
+    """Record on the first node how many OOM kills another node has had so far."""
+    with open(f"{sandbox}/slurm_oom", "a", encoding="ascii") as file:
+        file.write(f"{node}={kills}\n")
+
+
+def of_members(sandbox: str) -> int:
+    """Return the total of the latest counts from `add_member`."""
+    counts = dict(line.split("=") for line in _read(f"{sandbox}/slurm_oom").split())
+    return sum(map(int, counts.values()))

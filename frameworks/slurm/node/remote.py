@@ -13,7 +13,7 @@ from typing import Any
 from frameworks.slurm.core import environment, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
-from frameworks.slurm.node import channel, host, limits, link
+from frameworks.slurm.node import channel, host, limits, link, memory
 
 Peer = channel.Channel | link.Link
 Request = dict[str, Any]
@@ -80,7 +80,7 @@ async def run_task(leader: Peer, task: Variables, abort: int = signal.SIGKILL) -
     ended = asyncio.create_task(_wait(pid))
     helpers = [
         asyncio.create_task(_feed(leader, stdin, chunks)),
-        asyncio.create_task(_report(leader, outputs, ended)),
+        asyncio.create_task(_report(leader, outputs, ended, task)),
     ]
     try:
         while (message := await leader.receive())[0] != "close":
@@ -135,9 +135,15 @@ async def _feed(leader: Peer, stdin: int, chunks: asyncio.Queue[bytes]) -> None:
         os.close(stdin)
 
 
-async def _report(leader: Peer, outputs: list[int], ended: asyncio.Task[int]) -> None:
+async def _report(
+    leader: Peer, outputs: list[int], ended: asyncio.Task[int], task: Variables
+) -> None:
     await asyncio.gather(*(_copy(leader, n, pipe, ended) for n, pipe in enumerate(outputs, 1)))
-    await leader.send("exit", await asyncio.shield(ended))
+    code = await asyncio.shield(ended)
+    is_member = "MESOS_PY_LEADER_PORT" in task and task["MESOS_PY_INSTANCE"] != "0"
+    if is_member and (kills := memory.oom_kills(task["MESOS_CONTAINER_ID"])):
+        await leader.send("oom", (task["MESOS_PY_INSTANCE"], kills))
+    await leader.send("exit", code)
 
 
 async def _copy(leader: Peer, stream: int, pipe: int, ended: asyncio.Task[int]) -> None:

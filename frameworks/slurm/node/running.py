@@ -19,6 +19,7 @@ AWAITED = {
 }
 # The other ranks would wait forever for a rank that has failed. They get this long to print why.
 _MPI_FAILURE_S = 5
+_ABORT_S = 2
 
 
 class RunningStep:
@@ -29,7 +30,7 @@ class RunningStep:
         self._ranks: dict[int, int] = {}
         self._stand_ins: set[int] = set()
         self._codes: dict[int, int] = {}
-        self._kill_s = math.inf
+        self._kill_s, self._is_terminated = math.inf, False
 
     def add(self, pid: int, *, is_stand_in: bool) -> None:
         """Add the process of the next rank."""
@@ -43,10 +44,10 @@ class RunningStep:
             suspends = number == signals.SUSPEND_STEPS and pid not in self._stand_ins
             host.send(-pid, signal.SIGSTOP if suspends else number)
 
-    def wait(self, poll_mpi: Callable[[], int | None] | None) -> int:
+    def wait(self, poll_mpi: Callable[[float], int | None] | None) -> int:
         """Wait for all tasks, and return the step's exit code.
 
-        `poll_mpi` returns the exit code of the step's MPI launcher, or None while it runs.
+        `poll_mpi` is `World.exit_code` if the step has an MPI launcher.
         """
         limit_s = time.monotonic() + (values.time_limit(self._options.get("time", "0")) or math.inf)
         while self._ranks:
@@ -57,18 +58,23 @@ class RunningStep:
                 self._reap(is_mpi=poll_mpi is not None)
             elif number in AWAITED and (number != signal.SIGWINCH or "pty" in self._options):
                 self.send(signal.SIGKILL if number == signals.ABORT_STEP else number)
-            if poll_mpi and poll_mpi() is not None:
+            if poll_mpi and poll_mpi(0) is not None:
                 self._kill_after(1)
             if self._ranks and time.monotonic() >= limit_s:
                 own, limit_s = self._tasks[0], math.inf
                 name = f"STEP {own['SLURM_JOB_ID']}.{own['SLURM_STEP_ID']}"
                 host.announce_stop(2, name, own["SLURMD_NODENAME"], "TIME LIMIT")
-                self.send(signal.SIGTERM)
-                self._kill_after(signals.KILL_WAIT_S)
-            if time.monotonic() >= self._kill_s:
+                self._terminate()
+            if self._ranks and time.monotonic() >= self._kill_s:
+                if "wait" in self._options and not self._is_terminated:
+                    sys.stderr.write(f"srun: First task exited {self._options['wait']}s ago\n")
                 self._kill_s = math.inf
                 self.send(signal.SIGKILL)
-        return max(code if code >= 0 else 128 - code for code in self._codes.values())
+        # The launcher has the code of MPI_Abort, after which the other ranks fail with any code.
+        aborted = poll_mpi and any(self._codes.values()) and poll_mpi(_ABORT_S)
+        return max(0, aborted or 0) or max(
+            code if code >= 0 else 128 - code for code in self._codes.values()
+        )
 
     def _reap(self, *, is_mpi: bool) -> None:
         for pid in list(self._ranks):
@@ -78,8 +84,16 @@ class RunningStep:
             host.kill_remains(pid)
             self._kill_after(values.number(self._options, "wait") or math.inf)
             kills = self._options.get("kill-on-bad-exit")
-            if code and kills != "0" and (is_mpi or kills is not None):
-                self._kill_after(_MPI_FAILURE_S if kills is None else 0)
+            if code and kills not in (None, "0"):
+                self._terminate()
+            elif code and is_mpi and kills is None:
+                self._kill_after(_MPI_FAILURE_S)
+
+    def _terminate(self) -> None:
+        if not self._is_terminated:
+            self._is_terminated = True
+            self.send(signal.SIGTERM)
+            self._kill_after(signals.KILL_WAIT_S)
 
     def _kill_after(self, seconds: float) -> None:
         self._kill_s = min(self._kill_s, time.monotonic() + seconds)

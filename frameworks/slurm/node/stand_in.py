@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import os
 import signal
 import socket
@@ -19,7 +18,7 @@ from collections.abc import Iterator
 
 from frameworks.slurm.core import environment, signals
 from frameworks.slurm.core.environment import Variables
-from frameworks.slurm.node import channel, host, remote
+from frameworks.slurm.node import channel, host, memory, remote
 from frameworks.slurm.node.remote import Peer, Request
 
 
@@ -44,10 +43,6 @@ def become(port: int, request: Request, task: Variables) -> None:
     # Close the other tasks' pipes, which this process inherited because it does not call exec.
     for name in os.listdir("/proc/self/fd"):
         os.closerange(max(3, int(name)), int(name) + 1)
-    if request["window"]:
-        # This process is in a background group, which may not use its controlling terminal.
-        with contextlib.suppress(OSError):
-            fcntl.ioctl(0, termios.TIOCNOTTY)
     # Avoid asyncio.run, which would wait for the thread that reads stdin.
     host.exit_like(asyncio.new_event_loop().run_until_complete(_connect(port, request, task)))
 
@@ -76,7 +71,9 @@ async def relay(node: Peer, request: Request) -> int:
             kind, value = await node.receive()
             if kind == "exit":
                 return int(value)
-            if kind == "read":
+            if kind == "oom":
+                memory.add_member(request["variables"][environment.JOB_DIRECTORY], *value)
+            elif kind == "read":
                 reading = loop.run_in_executor(None, _read_input)
                 reading.add_done_callback(lambda done: node.post("input", done.result()))
             else:

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 _FIRST_POLL_S, _LAST_POLL_S = 0.05, 1.0
 _MPI_HINT = (
     "srun: error: the tasks call MPI_Init, but srun cannot tell which MPI they use. Pass "
-    "--mpi=pmix for Open MPI or --mpi=pmi2 for MPICH, with its mpirun on PATH. For independent "
-    "copies, pass --mpi=none\n"
+    "--mpi=pmix for Open MPI or --mpi=pmi2 for MPICH, with its mpirun on PATH. --mpi=none turns "
+    "this check off\n"
 )
 
 
@@ -42,8 +42,6 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     # Read the task and CPU counts from the environment, where a script or outer step may set them.
     if values.is_number(count := own.get("SLURM_NTASKS", "")) and int(count):
         job["SLURM_NTASKS"] = count
-    if cpus := own.get("SRUN_CPUS_PER_TASK"):
-        options = {"cpus-per-task": cpus} | options
     step = steps.Step(options, job)
     if "test-only" in options:
         return 0
@@ -78,7 +76,7 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
         streams.start()
         if world:
             threading.Thread(target=world.copy_messages, daemon=True).start()
-        code = running.wait(world.process.poll if world else None)
+        code = running.wait(world.exit_code if world else None)
         is_complete = streams.finish()
     if own.get(IN_STEP) != environment.FOR_MPI:
         running.report()
@@ -98,7 +96,7 @@ def _base_variables(options: Options, job: Variables, own: Variables) -> Variabl
     base |= {name: own[name] for name in own.keys() - environment.inheritable(own).keys()}
     base |= environment.select(options.get("export", "ALL"), own)
     if "chdir" in options:
-        host.enter(options["chdir"])
+        host.enter(options["chdir"], f" on {job['SLURM_JOB_NODELIST'].partition(',')[0]} (see -D)")
         base["PWD"] = os.getcwd()
     base.setdefault("SLURM_LAUNCH_NODE_IPADDR", job.get("address", "127.0.0.1"))
     return dict(base.items() - environment.MPI_BLOCKERS.items())
@@ -171,6 +169,7 @@ def _become(
     """Execute a task in a forked child, or stand in for a task on another node or terminal."""
     here = {"CUDA_VISIBLE_DEVICES": job["gpus"], "MESOS_PY_DEVICES_GPUS": job.get("gpu-ids", "")}
     try:
+        host.drop_terminal()
         if not task.node and not pty:
             host.execute(argv, environment.for_step(variables, here, task.gpus, task.step_gpus))
         from frameworks.slurm.node import stand_in

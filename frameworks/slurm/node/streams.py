@@ -14,6 +14,8 @@ from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
 
 _CHUNK, _SEARCHED = 65536, 4096
+# How far the input of the fastest task may be ahead of that of the slowest.
+_MAX_BACKLOG, _STALL_MS = 16 * 2**20, 30_000
 # What MPICH and Open MPI print if they find no launcher.
 _MPI_FAILURE = re.compile(rb"MPI_Init|internal_Init|MPIR_pmi_init")
 
@@ -58,7 +60,7 @@ class Streams:
             return host.open_stream(options["input"], variables, "read")
         if options.get("input", "all").lower() not in ("all", variables["SLURM_PROCID"]):
             return os.open(os.devnull, os.O_RDONLY)
-        # A task is in a background process group, which cannot read a terminal.
+        # A task that read the terminal would take the keys from the shell after `srun ... &`.
         if tasks == 1 and not os.isatty(0):
             return 0
         source, feed = os.pipe()
@@ -72,7 +74,7 @@ class Streams:
         for thread in self._copiers:
             thread.start()
         if self._inputs:
-            threading.Thread(target=self._broadcast, daemon=True).start()
+            threading.Thread(target=_broadcast, args=(self._inputs,), daemon=True).start()
 
     def finish(self) -> bool:
         """Copy the exited tasks' remaining output, and return whether all output was written."""
@@ -115,14 +117,38 @@ class Streams:
         with self._writing:
             host.write_all(target, data)
 
-    def _broadcast(self) -> None:
-        try:
-            while self._inputs and (data := host.read_input()):
-                for feed in list(self._inputs):
-                    try:
-                        host.write_all(feed, data)
-                    except BrokenPipeError:
-                        self._inputs.remove(feed)
-        finally:
-            for feed in self._inputs:
+
+def _broadcast(feeds: list[int]) -> None:
+    """Copy stdin to each task at its own pace, because often only rank 0 reads."""
+    data, offsets, is_open, has_warned = bytearray(), dict.fromkeys(feeds, 0), True, False
+    for feed in feeds:
+        os.set_blocking(feed, False)
+    while offsets:
+        poll, is_awaited = select.poll(), len(data) in offsets.values()
+        if is_awaited and len(data) < _MAX_BACKLOG:
+            poll.register(0, select.POLLIN)
+        for feed in (feed for feed, offset in offsets.items() if offset < len(data)):
+            poll.register(feed, select.POLLOUT)
+        ready = dict(poll.poll(_STALL_MS))
+        if not ready and is_awaited and len(data) >= _MAX_BACKLOG and not has_warned:
+            has_warned = True
+            sys.stderr.write("srun: warning: stdin waits for tasks that do not read; try -i0\n")
+        if 0 in ready:
+            data += (chunk := host.read_input())
+            is_open = bool(chunk)
+        for feed, offset in list(offsets.items()):
+            count = _feed(feed, data[offset : offset + _CHUNK]) if feed in ready else 0
+            offsets[feed] += count or 0
+            if count is None or (not is_open and offsets[feed] == len(data)):
+                del offsets[feed]
                 os.close(feed)
+        del data[: (done := min(offsets.values(), default=0))]
+        offsets = {feed: offset - done for feed, offset in offsets.items()}
+
+
+def _feed(pipe: int, data: bytearray) -> int | None:
+    """Write to a pipe that has room. Return the byte count, or None if the task has closed it."""
+    try:
+        return os.write(pipe, data)
+    except BrokenPipeError:
+        return None

@@ -2,6 +2,7 @@
 
 import subprocess
 
+from tests.kit.agent import cgroup_host
 from tests.kit.cluster import Cluster
 from tests.kit.terminal import Terminal
 from tests.kit.waiting import LIMIT_S
@@ -56,7 +57,7 @@ def test_step_ends_its_tasks_at_its_deadlines(shell):
 
 
 def test_interactive_shell_has_a_terminal_and_starts_steps(env, tmp_path):
-    argv = ["-N2", "--pty", "bash", "--norc"]
+    argv = ["-N2", "--pty", "bash", "--norc", "-i"]
     with Terminal("", *argv, program=["srun"], env=env, cwd=tmp_path) as terminal:
         assert terminal.value("$(srun -i none printenv SLURM_NODEID | sort | xargs)") == "0 1"
         terminal.resize(31, 97)
@@ -86,7 +87,7 @@ def test_srun_loses_nothing_in_restarts_of_the_master_and_the_agent(env, tmp_pat
                 daemon.start()
                 assert srun.stdout.readline() == b"during\n"
             assert srun.communicate(b"after\n", LIMIT_S)[0] == b"after\n"
-        assert srun.returncode == 0
+        assert (srun.returncode, agent.stop()) == (0, 0)
 
 
 def test_short_srun_reports_the_memory_of_its_task(shell):
@@ -100,3 +101,42 @@ def test_short_srun_reports_the_memory_of_its_task(shell):
 def test_tasks_of_srun_keep_the_variables_of_mesos_py_run(shell):
     show = "echo $MESOS_PY_INSTANCE/$MESOS_PY_INSTANCES $MESOS_PY_LOCAL_RANK"
     assert shell(f"srun -N2 -n3 sh -c '{show}' | sort") == ["0/3 0", "1/3 1", "2/3 0"]
+
+
+def test_task_that_does_not_read_lets_the_others_read_all_input(shell):
+    script = "[ $SLURM_PROCID = 1 ] || { wc -c; touch end; }; until [ -e end ]; do sleep 0.05; done"
+    assert shell("head -c 3000000 /dev/zero | srun -n2 bash job.sh", script) == ["3000000"]
+
+
+def test_kill_on_bad_exit_lets_the_other_tasks_save(shell):
+    script = """
+    [ $SLURM_PROCID = 1 ] || { until [ -e ready ]; do sleep 0.05; done; exit 4; }
+    trap 'echo saved; exit 0' TERM; touch ready; sleep 600 & wait
+    """
+    assert shell("srun -K -n2 bash job.sh || echo $?", script) == ["saved", "4"]
+
+
+def test_gpu_agent_in_two_partitions_runs_jobs_of_each(shell, tmp_path):
+    code = """
+    srun -p short -n2 --gres=gpu:2 printenv CUDA_VISIBLE_DEVICES SLURM_STEP_GPUS | xargs
+    srun -p long -c2 echo long; srun -c3 true 2>&1 | grep -o 'half of a GPU node'
+    """
+    with Cluster(tmp_path) as cluster:
+        flags = {"devices": "gpus", "attributes": "partition:{short,long}"}
+        cluster.start_agent(resources="cpus:4;mem:4096;gpus:2", **flags)
+        found = shell(code, MESOS_PY_MASTER=cluster.address)
+    assert found == ["0,1 0,1 0,1 0,1", "long", "half of a GPU node"]
+
+
+def test_oom_kill_on_another_node_ends_the_job_as_out_of_memory(shell, tmp_path, lacking):
+    if (what := cgroup_host.missing_prerequisite()) is not None:
+        lacking(what)
+    program = 'import os; b"x" * (int(os.environ["SLURM_PROCID"]) * 400 << 20)'
+    code = f"srun -N2 --mem=200 $PYTHON -c '{program}' || true; await '! squeue -h | grep .'"
+    with Cluster(tmp_path) as cluster:
+        for name in ("127.0.0.2", "127.0.0.3"):
+            flags = {"isolation": "cgroups", "cgroups_root": cgroup_host.ROOT}
+            cluster.start_agent(name, "cpus:1;mem:512;ports:[29700-29709]", **flags)
+        found = shell(f"{code}; sacct -XnPo State", MESOS_PY_MASTER=cluster.address)
+    assert cgroup_host.remove_all() == []
+    assert found == ["OUT_OF_MEMORY"]

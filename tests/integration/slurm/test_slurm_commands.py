@@ -268,3 +268,12 @@ def test_reservation_and_time_limits_of_a_role_apply_to_a_job(shell):
     sinfo -hT | grep -c course; scontrol show res | grep -o 'Accounts=lab'
     mesos-py calendar delete course >&2
     """) == ["refused", "1:00:00", "lab", "127.0.0.3", "1", "Accounts=lab"]
+
+
+def test_update_lifts_a_singleton_and_shows_a_new_throttle(shell):
+    assert shell("""
+    a=$(sbatch --parsable -H -J one -a 1-4%1 --wrap true)
+    b=$(sbatch --parsable -J one -d singleton --wrap true); squeue -hj $b -o %E
+    scontrol update job=$b Dependency=; await 'sacct -j $b | grep COMPLETED'
+    scontrol update job=$a ArrayTaskThrottle=2; squeue -hj $a -o %K; scancel $a
+    """) == ["singleton(unfulfilled)", "1-4%2"]

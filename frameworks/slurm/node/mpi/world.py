@@ -93,6 +93,13 @@ class World:
             f"pass --mpi=none if it needs no MPI.\n{text.decode(errors='replace')}".rstrip()
         )
 
+    def exit_code(self, timeout_s: float) -> int | None:
+        """Return the launcher's exit code, or None if it is still running after `timeout_s`."""
+        try:
+            return self.process.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            return None
+
     def copy_messages(self) -> None:
         """Copy the launcher's output to stderr. Open MPI prints the errors of its ranks there."""
         while data := os.read(self._output, 65536):
@@ -103,8 +110,6 @@ class World:
         """Stop the launcher, which stops its daemons and placeholders."""
         self._is_stopping = True
         self.process.terminate()
-        try:
-            self.process.wait(_STOP_S)
-        except subprocess.TimeoutExpired:
+        if self.exit_code(_STOP_S) is None:
             host.send(-self.process.pid, signal.SIGKILL)
         self._hosts.close()

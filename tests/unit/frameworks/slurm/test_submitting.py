@@ -8,6 +8,7 @@ from frameworks.jobs.client import Reservation, TimeLimits
 from frameworks.jobs.core.spec.job import parse_job
 from frameworks.slurm.core import (
     batch,
+    defaults,
     environment,
     file_names,
     job_options,
@@ -399,3 +400,22 @@ def test_reservation_sets_the_role_hosts_and_start_of_a_job():
 def test_begin_means_the_next_such_time(text, start):
     now_s = parse_date("begin", "2030-01-10T13:00", 0)
     assert date_text(parse_begin("begin", text, now_s)) == f"2030-01-{start}:00:00"
+
+
+def test_job_without_gpus_fits_into_the_open_part_of_gpu_agents():
+    cluster = [node(name, (16, 16000, 2))._replace(kept_for_gpus=Size(8, 8000, 0)) for name in "ab"]
+    sizes = [job_of(line, cluster) for line in ("-n12", "-n12 -G1", "--mem=0", "--exclusive")]
+    assert [(each["cpus"], each["mem"]) for each in sizes] == [
+        (6, "6000MB"),
+        (12, "12000MB"),
+        (1, "8000MB"),
+        (16, "16000MB"),
+    ]
+    with pytest.raises(SlurmError, match="half of a GPU node"):
+        job_of("-c12", cluster)
+
+
+def test_size_variables_apply_only_to_a_new_job_of_srun():
+    own = {"SLURM_NTASKS": "2", "SRUN_CPUS_PER_TASK": "3"}
+    assert defaults.of_srun(own, is_step=False) == {"ntasks": "2", "cpus-per-task": "3"}
+    assert defaults.of_srun(own, is_step=True) == {"cpus-per-task": "3"}

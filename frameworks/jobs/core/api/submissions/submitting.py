@@ -131,9 +131,6 @@ def _record(
     s: State, caller: Caller, body: Json, name: str, job: Job, version: Version
 ) -> Submission:
     spec, task = version.spec, version.spec.task
-    details = fields.texts("details", body.get("details", {}))
-    if (size := len(store.encode(details))) > MAX_DETAILS_BYTES:
-        raise InvalidValue("details", f"{size} bytes", f"must be at most {MAX_DETAILS_BYTES}")
     has_token = fields.boolean("credential", body.get("credential", False))
     if has_token and TOKEN_VARIABLE in (*task.env, *task.secret_env):
         raise InvalidValue("env", TOKEN_VARIABLE, "is set by the scheduler")
@@ -150,7 +147,7 @@ def _record(
         count=1 if task.gang else spec.instances,
         members=spec.instances if task.gang else 1,
         timeout_s=spec.timeout_s,
-        details=details or None,
+        details=details_of(body.get("details", {})),
         request_id=body.get("request_id", ""),
         checksum=_checksum(body),
         is_named="job_name" in body,
@@ -160,7 +157,7 @@ def _record(
         start_at_s=holds.start_time(body.get("start_at", 0)),
         front_s=s.now.wall_s if fields.boolean("front", body.get("front", False)) else 0.0,
         nice=nice_of(body.get("nice", 0)),
-        name_limit=fields.integer("name_limit", body.get("name_limit", 0), 0, MAX_DEPENDENCIES),
+        name_limit=name_limit_of(body.get("name_limit", 0)),
         name_limit_from=fields.integer(
             "name_limit_from", body.get("name_limit_from", 0), 0, queries.MAX_NUMBER
         ),
@@ -172,6 +169,19 @@ def name_of(value: object) -> str:
     if len(name := fields.name("name", value)) > MAX_NAME:
         raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
     return name
+
+
+def details_of(value: object) -> dict[str, str] | None:
+    """Validate a submission's `details`."""
+    details = fields.texts("details", value)
+    if (size := len(store.encode(details))) > MAX_DETAILS_BYTES:
+        raise InvalidValue("details", f"{size} bytes", f"must be at most {MAX_DETAILS_BYTES}")
+    return details or None
+
+
+def name_limit_of(value: object) -> int:
+    """Validate a submission's `name_limit`."""
+    return fields.integer("name_limit", value, 0, MAX_DEPENDENCIES)
 
 
 def nice_of(value: object) -> int:

@@ -17,7 +17,7 @@ from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.security.caller import Caller
 
-KEYS: Final = ("name", "nice", "after", "job")
+KEYS: Final = ("name", "nice", "after", "name_limit", "details", "job")
 _JOB_FIELDS: Final = ("timeout", "timeout_notice", "parallel")
 
 
@@ -28,6 +28,10 @@ def update(s: State, caller: Caller, job: Job, submission: Submission, body: Jso
         values["name"] = submitting.name_of(body["name"])
     if "nice" in body:
         values |= {"nice": submitting.nice_of(body["nice"]), "front_s": 0.0}
+    if "name_limit" in body:
+        values["name_limit"] = submitting.name_limit_of(body["name_limit"])
+    if "details" in body:
+        values["details"] = submitting.details_of(body["details"])
     if "after" in body:
         if job.attempts:
             raise Conflict(f"after: submission {submission.number} has already started")
@@ -35,7 +39,7 @@ def update(s: State, caller: Caller, job: Job, submission: Submission, body: Jso
         # Depending only on earlier submissions rules out cycles.
         if (latest := max((each[0] for each in values["after"]), default=0)) >= submission.number:
             raise InvalidValue("after", latest, "must be an earlier submission")
-    if values.keys() & {"name", "after"}:
+    if values.keys() & {"name", "after", "details"}:
         access.require_queue_space(s, replace(submission, **values), job.current)
     if "job" in body:
         version = _redefine(s, job, fields.table("job", body["job"], _JOB_FIELDS))
