@@ -46,6 +46,7 @@ def run(quick: bool) -> Result:
         "finish": f"{jobs:,} one-line jobs, until all have ended",
         "submit": "of which the sbatch calls",
         "wait": "sbatch --wait --wrap true",
+        "srun": "srun true, outside of a job",
         "squeue": f"squeue with {queued:,} jobs",
     }
     rows = [
@@ -121,6 +122,7 @@ def _measure(
     `repeat(number, count)` must queue `count` copies of the job with that number.
     """
     found = {"wait": user.seconds("sbatch", "--wait", "--wrap", "true"), **_run_jobs(user, jobs)}
+    found["srun"] = user.seconds("srun", "--input=none", "true")
     repeat(int(user.call(*_LONG_JOB)), queued - 1)
     if (listed := len(user.call("squeue", "-h").splitlines())) != queued:
         raise BenchFailed(f"squeue lists {listed} of {queued} jobs")
