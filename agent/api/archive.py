@@ -7,16 +7,21 @@ import contextlib
 import os
 import stat
 import threading
-from collections.abc import AsyncGenerator, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
 from agent.api.access.sandboxes import SandboxDenied
+from agent.os_level.sandbox import closing, open_directory
 from agent.sandboxes.logfile import LogFile
+from agent.venvs import SHARED_LINK
 from mesos_py.errors import MesosPyError, NotFound, Refused
+from mesos_py.model.output_paths import NOT_WRITTEN, Selection
+from mesos_py.model.project_files import VENV
 from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record
-from mesos_py.model.task_output import describe_gap, reuse_response_buffers
+from mesos_py.model.task_output import FILES, describe_gap, reuse_response_buffers
 from mesos_py.v1.agent_pb2 import LogChunk
 
 CHUNK_BYTES: Final = 512 * 1024
@@ -50,11 +55,44 @@ class Archiver:
             else:
                 yield from self._directory(fd, b"", parts, 0)
 
+    def outputs(self, patterns: Sequence[str]) -> Iterator[Record]:
+        """Yield the sandbox with only its logs and what matches `patterns`. Blocks."""
+        with self.open_directory([]) as fd:
+            if not patterns:
+                raise Refused("the task declared no outputs; name a path, as in TASK:PATH")
+            unmatched = set(patterns)
+            yield Record(Kind.DIRECTORY, mode=stat.S_IMODE(os.fstat(fd).st_mode))
+            yield from self._selected(fd, [], Selection([*patterns, *FILES]), unmatched)
+        for each in sorted(unmatched):
+            yield from _missing(os.fsencode(each.partition("/")[0]), f"{NOT_WRITTEN}: {each}")
+        yield Record(Kind.END)
+
+    def _selected(
+        self, fd: int, above: list[str], selection: Selection, unmatched: set[str]
+    ) -> Iterator[Record]:
+        with os.scandir(fd) as entries:
+            for entry in entries:
+                below, parts = selection.below(entry.name), [*above, entry.name]
+                if below.matched:
+                    for record in self._entry(fd, entry, parts, len(parts)):
+                        # An upload creates a project's output folders, so those prove nothing.
+                        if record.kind not in (Kind.DIRECTORY, Kind.END):
+                            unmatched.difference_update(below.matched)
+                        yield record
+                elif below.includes(is_folder=entry.is_dir(follow_symlinks=False)):
+                    with self.open_directory(parts) as inner:
+                        records = self._selected(inner, parts, below, unmatched)
+                        if (first := next(records, None)) is not None:
+                            mode = stat.S_IMODE(os.fstat(inner).st_mode)
+                            yield Record(Kind.DIRECTORY, os.fsencode(entry.name), mode=mode)
+                            yield from chain([first], records, [Record(Kind.END)])
+
     def _directory(self, fd: int, name: bytes, parts: list[str], depth: int) -> Iterator[Record]:
         yield Record(Kind.DIRECTORY, name, mode=stat.S_IMODE(os.fstat(fd).st_mode))
         with os.scandir(fd) as entries:
             for entry in entries:
-                yield from self._entry(fd, entry, [*parts, entry.name], depth + 1)
+                if parts or entry.name != VENV or not _is_built_by_agent(fd):
+                    yield from self._entry(fd, entry, [*parts, entry.name], depth + 1)
         yield Record(Kind.END)
 
     def _entry(
@@ -82,6 +120,15 @@ class Archiver:
             except OSError as error:
                 records = _missing(name, f"cannot be read: {error.strerror}")
             yield from records
+
+
+def _is_built_by_agent(sandbox: int) -> bool:
+    """Return whether a sandbox's virtual environment is the agent's, which works nowhere else."""
+    try:
+        with closing(open_directory(sandbox, [VENV])) as fd:
+            return bool(os.readlink(SHARED_LINK, dir_fd=fd))
+    except OSError:
+        return False
 
 
 def _missing(name: bytes, reason: str) -> Iterator[Record]:

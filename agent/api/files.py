@@ -29,6 +29,7 @@ from agent.api.threaded_open import open_in_thread
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import TASKS, SandboxLocation
 from agent.os_level import sandbox
+from agent.sandboxes import outputs
 from agent.sandboxes.listing import list_directory
 from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
@@ -269,12 +270,18 @@ class FileService(AgentFilesServicer):
         path = request.path.removeprefix(sandbox_archive.PREFIX)
         if request.offset or request.length or request.follow:
             raise InvalidValue("path", path, "an archive takes no offset, length or follow")
-        parts = checked_path(path) if path else []
+        wants_outputs = request.path == sandbox_archive.OUTPUTS
+        parts = checked_path(path) if path and not wants_outputs else []
         with self._sandbox(key, location) as (directory, container_id):
-            yield from archive.Archiver(
+            archiver = archive.Archiver(
                 partial(self._open_in, directory, container_id, location, allowed),
                 partial(_open_directory, directory, location, allowed),
-            ).records(parts)
+            )
+            if wants_outputs:
+                kept = outputs.read(self._work_dir, container_id)
+                yield from archiver.outputs(kept.patterns if kept else ())
+            else:
+                yield from archiver.records(parts)
 
     async def _follow(
         self,

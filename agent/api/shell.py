@@ -23,6 +23,7 @@ from agent.core.state.check_state import Outcome
 from agent.core.state.device_pool import Inventory
 from agent.core.state.effects import (
     CloseExecutor,
+    ContainerSpec,
     Drop,
     Effect,
     EraseVolumes,
@@ -51,6 +52,7 @@ from agent.core.tasks.executors import SubscriptionStatus
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
+from agent.sandboxes.outputs import Outputs
 from agent.templates.manager import Templates
 from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
@@ -93,6 +95,8 @@ class ShellEvents(Protocol):
 
 class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
+
+    outputs: Outputs
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Release an exited container's sandbox. `parts` is empty for an unknown container."""
@@ -165,7 +169,7 @@ class Shell:
             LinkVolumes: self._link,
             UnlinkVolumes: self._unlink,
             CloseExecutor: lambda effect: executors.close_stream(effect.key, effect.reason),
-            LaunchContainer: lambda effect: launcher.launch(effect.spec),
+            LaunchContainer: partial(self._launch, launcher.launch),
             KillContainer: lambda effect: send_signal(launcher, effect),
             SignalContainer: lambda effect: send_signal(launcher, effect),
             ForgetContainer: self._forget,
@@ -182,8 +186,13 @@ class Shell:
     def use_templates(self, templates: Templates) -> None:
         """Enable the rendering of tasks' template files. Call this after `wire`."""
         self._templates = templates
-        self._handlers[LaunchContainer] = lambda effect: templates.launch(effect.spec)
+        self._handlers[LaunchContainer] = partial(self._launch, templates.launch)
         self._handlers[RefreshTemplates] = templates.refresh
+
+    def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
+        if patterns := getattr(effect.spec.holders[0], "outputs", None):
+            self._sandboxes.outputs.declare(effect.spec.container_id, patterns)
+        launch(effect.spec)
 
     def close(self) -> None:
         for timer in (self._timer, self._retry):
@@ -339,7 +348,10 @@ class Shell:
         if self.core.state.devices.waiting:
             self._read_devices()
         sandbox = self._sandbox_of(container_id)
-        self._guarded("end", self.core.on_container_ended, container_id, exit, self._now())
+        now = self._now()
+        if sandbox and (warning := self._sandboxes.outputs.settle(sandbox, now.wall_s)):
+            exit = exit._replace(outputs_warning=warning)
+        self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)
         self._sandboxes.ended(sandbox)
 

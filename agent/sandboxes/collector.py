@@ -26,8 +26,10 @@ from agent.sandboxes.census import Census, Measured
 from agent.sandboxes.deletions import TRASH, Deletions
 from agent.sandboxes.host import Host
 from agent.sandboxes.inventory import BYTES, INODES, SandboxInfo, Size, inspect, move_to_trash, scan
+from agent.sandboxes.outputs import Outputs
 from agent.sandboxes.pressure import Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
+from agent.sandboxes.retention import Retention
 from agent.sandboxes.stored_census import Share, StoredCensus
 from agent.sandboxes.volume_growth import VolumeGrowth
 from mesos_py.telemetry import logs
@@ -65,6 +67,8 @@ class Limits:
     # Whether containers that exceed their `disk` allocation are killed when the disk is nearly
     # full.
     evict: bool = False
+    outputs_retention_s: float = 2_592_000.0
+    outputs_allowance: float = 0.01
 
 
 def age_limit_s(limits: Limits, usage: float) -> float:
@@ -111,6 +115,8 @@ class Collector:
         self._usage = usage
         self.host = Host()
         self.deletions = Deletions(work_dir)
+        self.outputs = Outputs(work_dir, limits.outputs_allowance)
+        self._retention = Retention(self.outputs, limits.outputs_retention_s, self.deletions)
         # Set while the agent lacks space for new tasks.
         self.urgent = False
         # How long a sweep waits for the background threads that measure disk usage or delete files.
@@ -209,10 +215,13 @@ class Collector:
         max_age_s = running_s if running_s < CLOCK_SETTLE_S and not self.urgent else math.inf
         self._stuck.clear()
         self.deletions.empty_leftovers()
+        if self.urgent:
+            self.host.drop_venvs()
         self._rescan(now_wall_s)
         # First remove the sandboxes that would have expired even if the disk were empty. Their
         # sizes do not matter, so they are not measured.
         removed = self._remove(self._older(now_wall_s, max_age_s, 0.0), now_wall_s)
+        removed += self._remove(self._expired_outputs(now_wall_s, running_s), now_wall_s)
         removed += self._remove_aged(now_wall_s, max_age_s)
         if self.urgent:
             removed += sum(self._relieve(kind, now_wall_s) for kind in (BYTES, INODES))
@@ -229,8 +238,11 @@ class Collector:
         scanned_s = self._scanned_wall_s
         if scanned_s is not None and 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
             return
+        ended = {each for each in self.outputs.ids() if not self._is_live(each)}
         with sandbox.open_root(self._work_dir) as root:
             found = {each.parts: each for each in scan(root, now_wall_s)}
+        for container_id in ended.difference(parts[-1] for parts in found):
+            self.outputs.forget_missing(container_id, now_wall_s - self._limits.outputs_retention_s)
         for parts, old in self._known.items():
             if parts in found and found[parts].idle_since_wall_s == old.idle_since_wall_s:
                 found[parts] = old  # Keep the measured size.
@@ -240,8 +252,15 @@ class Collector:
         return [
             each
             for each in self._known.values()
-            if not self._is_live(each.container_id) and each.container_id not in self._stuck
+            if not self._is_live(each.container_id)
+            and each.container_id not in self._stuck
+            and each.container_id not in self._retention.trimming
         ]
+
+    def _expired_outputs(self, now_wall_s: float, running_s: float) -> list[SandboxInfo]:
+        max_age_s = running_s if running_s < CLOCK_SETTLE_S else math.inf
+        trimmed = filter(self._retention.is_trimmed, self._completed())
+        return [x for x in trimmed if self._retention.elapsed(x, now_wall_s, max_age_s) >= 1]
 
     def _limit_s(self, usage: float, published: bool) -> float:
         # A sandbox with a `published` directory is kept for the full GC delay, as long as the disk
@@ -257,6 +276,7 @@ class Collector:
             for each in self._completed()
             if min(now_wall_s - each.idle_since_wall_s, max_age_s)
             >= self._limit_s(usage, each.published)
+            and not self._retention.is_trimmed(each)
         ]
 
     def _remove_aged(self, now_wall_s: float, max_age_s: float) -> int:
@@ -356,17 +376,12 @@ class Collector:
         ended = {each.parts for each in sandboxes}
         running = {x.container.parts: x for x in measured if x.container.parts not in ended}
         self._census.completed(sandboxes, self.patience_s)
-        completed = [
-            Holding(
-                x.parts,
-                x.uid,
-                x.size[kind] / capacity[kind],
-                max(0.0, now_wall_s - x.idle_since_wall_s),
-                x.published,
-            )
+        sized = [
+            self._holding(x, size[kind] / capacity[kind], now_wall_s)
             for x in sandboxes
-            if x.size is not None
+            if (size := x.size) is not None
         ]
+        completed = [each for each in sized if not each.covered]
 
         def hold(parts: tuple[str, ...], uid: int, size: Size, allocated_bytes: float) -> Holding:
             total = size[kind] / capacity[kind]
@@ -377,16 +392,24 @@ class Collector:
 
         excess = [hold(at, x.uid, x.size, x.container.allocated_bytes) for at, x in running.items()]
         kept = [hold(x.path.parts, x.uid, x.size, x.allocated_bytes) for x in shares]
+        kept += (each for each in sized if each.covered)
         explained = sum(each.size + each.covered for each in (*completed, *excess, *kept))
         unknown = 0.0
         if (
             not is_complete
-            or len(completed) < len(sandboxes)
+            or len(sized) < len(sandboxes)
             or None in deleting
             or self._is_freeing_unmeasured()
         ):
             unknown, self._unfinished = max(0.0, usage - explained), True
         return Ledger(completed, excess, self._limits.allowance, unknown, kept), running
+
+    def _holding(self, each: SandboxInfo, size: float, now_wall_s: float) -> Holding:
+        if self._retention.is_protected(each):
+            return Holding(each.parts, each.uid, 0.0, covered=size or math.ulp(0))
+        age_s = max(0.0, now_wall_s - each.idle_since_wall_s)
+        is_output = self._retention.is_trimmed(each)
+        return Holding(each.parts, each.uid, size, age_s, each.published, is_output=is_output)
 
     def _is_freeing_unmeasured(self) -> bool:
         """Return whether unmeasured disk space is about to be freed.
@@ -452,6 +475,8 @@ class Collector:
             if any(mount == path or mount.startswith(path + "/") for mount in mounts):
                 self._skip(each, "something is mounted in it")
                 continue
+            if self._retention.trim(each):
+                continue
             removal = Removal(each.container_id, each.parts[3], each.parts[5], now_wall_s)
             # Record it first, so that a concurrent reader learns why it is missing.
             self._removals.expect(removal)
@@ -463,6 +488,7 @@ class Collector:
                 continue
             taken.append(each)
             del self._known[each.parts]
+            self.outputs.forget(each.container_id)
             self._removed.inc()
             self._remember(removal)
         return taken

@@ -6,6 +6,7 @@ import contextlib
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -58,6 +59,16 @@ class Deletions:
 
         self._submit(uid, work, size)
 
+    def remove_with(self, uid: int, take: Callable[[Trash], None]) -> None:
+        """Call `take` in the tenant's thread, and delete what it moves to the trash."""
+
+        def work() -> list[OSError]:
+            with contextlib.closing(self.open_trash()) as trash:
+                take(trash)
+                return trash.empty_taken()
+
+        self._submit(uid, work, None)
+
     def empty_leftovers(self) -> None:
         """Delete what an earlier run of the agent or a failed deletion left in the trash."""
 
@@ -70,15 +81,10 @@ class Deletions:
 
     def remove_temporary(self, parts: tuple[str, ...]) -> None:
         """Delete a temporary directory, if it exists. A failure is retried at agent restart."""
-
-        def work() -> list[OSError]:
-            with contextlib.closing(self.open_trash()) as trash:
-                temp_dirs.move_to_trash(self._work_dir, parts, trash)
-                return trash.empty_taken()
-
         if not temp_dirs.remove_if_empty(self._work_dir, parts):
             try:
-                self._submit(Path(self._work_dir, *parts).lstat().st_uid, work, None)
+                uid = Path(self._work_dir, *parts).lstat().st_uid
+                self.remove_with(uid, partial(temp_dirs.move_to_trash, self._work_dir, parts))
             except (OSError, RuntimeError) as error:
                 log.warning("failed to remove temporary directory", error=error)
 

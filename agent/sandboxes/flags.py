@@ -48,6 +48,26 @@ class SandboxFlags:
         group="Fetcher",
         help="Base directory for URIs that are relative paths",
     )
+    venv_cache_size_bytes: int = flag(
+        50 << 30,
+        kind=flags.size_bytes,
+        group="Fetcher",
+        help="Size above which the Python environments that no task uses are removed",
+    )
+    outputs_retention_s: float = flag(
+        2_592_000.0,
+        kind=flags.duration_s,
+        check=at_least(0.01),
+        group="Sandboxes and task logs",
+        help="Time to keep the declared outputs of a completed task, with its logs",
+    )
+    outputs_allowance: float = flag(
+        0.01,
+        kind=flags.number,
+        check=between(0, 0.15),
+        group="Sandboxes and task logs",
+        help="Fraction of the disk in which each user's outputs are kept even on a full disk",
+    )
     gc_delay_s: float = flag(
         604_800.0,
         kind=flags.duration_s,
@@ -100,7 +120,10 @@ class SandboxFlags:
                 headroom=self.gc_disk_headroom,
                 interval_s=self.disk_watch_interval_s,
                 evict=evict,
+                outputs_retention_s=self.outputs_retention_s,
+                outputs_allowance=self.outputs_allowance,
             ),
+            venv_cache_bytes=self.venv_cache_size_bytes,
             rotation=rotation.Limits(
                 max_bytes=self.max_log_size_bytes,
                 max_parts=self.max_log_files,

@@ -28,3 +28,5 @@ class Host:
     uid_of: Callable[[str], int] = lambda _: -1
     # Removes unused images while space is short, and returns whether it removed any.
     shrink_images: Callable[[], Awaitable[bool]] | None = None
+    # Removes the virtual environments that no task uses. Blocks.
+    drop_venvs: Callable[[], None] = lambda: None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +15,7 @@ from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from agent.sandboxes.temporary import TempDirs
+from agent.sandboxes.venv_cache import VenvCache
 from agent.volumes.secrets import SecretStore
 from mesos_py.telemetry.metrics import Metrics
 
@@ -29,6 +30,7 @@ class Limits:
 
     collector: collector.Limits = field(default_factory=collector.Limits)
     rotation: rotation.Limits = field(default_factory=rotation.Limits)
+    venv_cache_bytes: int = 50 << 30
 
 
 class SandboxManager:
@@ -48,6 +50,11 @@ class SandboxManager:
         self._collector = collector.Collector(
             str(work_dir), limits.collector, self.is_live, self.removals, metrics
         )
+        self.outputs = self._collector.outputs
+        self._work_dir, self._interval_s = work_dir, limits.collector.interval_s
+        self._venvs = VenvCache(
+            work_dir, limits.venv_cache_bytes, self._with_venvs, self._collector.deletions
+        )
         self._rotator = rotation.Rotator(
             str(work_dir), limits.rotation, lambda: self._live, metrics
         )
@@ -61,7 +68,7 @@ class SandboxManager:
         self._secrets.remove_all_but(live)
         for parts in self.temp_dirs.recover(live):
             self._collector.deletions.remove_temporary(parts)
-        runs = (self._collector.run(), self._rotator.run())
+        runs = (self._collector.run(), self._rotator.run(), self._venvs.run(self._interval_s))
         self._tasks += [asyncio.create_task(each) for each in runs]
 
     async def close(self) -> None:
@@ -81,7 +88,7 @@ class SandboxManager:
 
     def watch_space(self, host: Host) -> None:
         """Make the garbage collector free disk space whenever `host` reports a shortage."""
-        self._collector.host = host
+        self._collector.host = replace(host, drop_venvs=self._venvs.clear)
 
     async def make_room(self, tenant: str, incoming_bytes: int, lacking: Callable[[], int]) -> None:
         """Remove sandboxes so that an image pull fits. `lacking()` is the bytes still needed."""
@@ -95,3 +102,10 @@ class SandboxManager:
 
     def is_live(self, container_id: str) -> bool:
         return container_id in self._live
+
+    def _with_venvs(self) -> list[Path]:
+        return [
+            self._work_dir.joinpath(*each.sandbox)
+            for each in list(self._live.values())
+            if any(task.info.venv for task in list(each.tasks.values()))
+        ]

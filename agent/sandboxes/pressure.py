@@ -36,6 +36,8 @@ class Holding(NamedTuple):
     published: bool = False
     # The usage that falls within a `disk` allocation. It is not included in `size`.
     covered: float = 0.0
+    # Whether only outputs and logs are left of a sandbox. They go last, and only from a full disk.
+    is_output: bool = False
 
 
 class Relief(NamedTuple):
@@ -93,7 +95,7 @@ class Ledger:
             else:
                 self.surplus.append(each)
         for holdings in (self._spared, self.surplus):
-            holdings.sort(key=lambda each: (each.published, -each.age_s))
+            holdings.sort(key=lambda each: (each.is_output, each.published, -each.age_s))
 
     def aged(self, usage: float, limit_s: Callable[[float, bool], float]) -> list[Holding]:
         """Choose the sandboxes that have exceeded their maximum age.
@@ -107,7 +109,7 @@ class Ledger:
         her `disk` allocations counts in full.
         """
         chosen = []
-        for each in self._heaviest_first(self.surplus):
+        for each in self._heaviest_first([x for x in self.surplus if not x.is_output]):
             own = self._loads[each.uid]
             others = {uid: load for uid, load in self._loads.items() if uid != each.uid}
             if not self._is_large(each.uid):
@@ -168,7 +170,7 @@ class Ledger:
         exceeds LARGE. Returns [] if that cannot free enough space.
         """
         chosen = []
-        for each in self._heaviest_first(self.surplus):
+        for each in self._heaviest_first([x for x in self.surplus if not x.is_output]):
             is_liable = each.uid == uid or self._loads[each.uid] > self._loads[uid] + incoming
             if needed > 0 and is_liable and self._is_large(each.uid):
                 chosen.append(each)

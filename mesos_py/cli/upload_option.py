@@ -6,6 +6,7 @@ import contextlib
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
@@ -55,12 +56,14 @@ def uploaded(
     program: str,
     quiet: bool = False,
     durable: bool = False,
+    project: Path | None = None,
+    outputs: Sequence[str] = (),
 ) -> Iterator[list[str]]:
-    """Upload `paths`, and yield a list with the upload's URI, or an empty list without paths.
+    """Upload `paths` and a project, and yield a list with the upload's URI, if there are files.
 
     The URI is valid inside the `with` block. Raises MesosPyError.
     """
-    if not paths:
+    if not paths and project is None:
         if exclude:
             raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
         yield []
@@ -72,15 +75,23 @@ def uploaded(
 
     began_s = time.monotonic()
     try:
-        upload = Upload(paths, master, user=user, exclude=exclude, warn=say, durable=durable)
+        upload = Upload(
+            paths,
+            master,
+            user=user,
+            exclude=exclude,
+            warn=say,
+            durable=durable,
+            project=project,
+            outputs=outputs,
+        )
         with contextlib.nullcontext() if quiet else progress_display(say) as progress:
             upload.open(progress)
     except InvalidValue as error:
-        if not error.field.startswith(packing.FIELD):
+        if not error.field.startswith((packing.FIELD, "project")):
             raise
-        raise InvalidValue(
-            f"--{error.field.replace('_', '-')}", error.value, error.reason
-        ) from None
+        field = "project" if error.field == packing.FIELD and not paths else error.field
+        raise InvalidValue(f"--{field.replace('_', '-')}", error.value, error.reason) from None
     with upload:
         if not quiet:
             took = format_duration(time.monotonic() - began_s)

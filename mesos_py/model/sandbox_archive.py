@@ -21,6 +21,8 @@ from mesos_py.errors import MesosPyError
 # The virtual path prefix that requests an archive, including the format version. An agent without
 # support for this version sees an ordinary absolute path, and rejects the request.
 PREFIX: Final = "/archive/1/"
+# The virtual path of an archive of the sandbox that has only the declared outputs and the logs.
+OUTPUTS: Final = PREFIX + "/outputs"
 MAX_DEPTH: Final = 100
 _HEADER: Final = struct.Struct("!BHQHI")
 

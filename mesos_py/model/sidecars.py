@@ -14,6 +14,8 @@ from mesos_py.v1 import types_pb2 as pb
 MAIN: Final = "main"
 # The maximum number of set-up steps, and also of sidecars, in one task.
 MAX_ENTRIES: Final = 16
+# The wait reason of a task that has not started its main command, but already has output.
+IN_SETUP: Final = "running set-up step"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 
 

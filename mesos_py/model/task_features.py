@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, Refused
 from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
 
 # What the agents of this release advertise in `AgentInfo.task_features`.
@@ -16,6 +16,8 @@ TASK_FEATURES: Final = (
     "preemption_signal",
     "kill_mode",
     "terminal",
+    "venv",
+    "outputs",
 )
 
 
@@ -33,6 +35,12 @@ def features_of(task: TaskInfo) -> list[str]:
 def missing_feature(agent: AgentInfo, features: Iterable[str]) -> str:
     """Return the first of the features that an agent lacks, or ""."""
     return next((each for each in features if each not in agent.task_features), "")
+
+
+def require_support(agents: Sequence[AgentInfo], option: str, feature: str) -> None:
+    """Raise Refused if all agents lack a feature, which an older master would not notice."""
+    if agents and all(feature not in each.task_features for each in agents):
+        raise Refused(f"the agents are too old for {option}; upgrade the cluster")
 
 
 def check_features(task: TaskInfo, agent: AgentInfo) -> None:

@@ -6,7 +6,8 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path, PurePosixPath
 from typing import IO, Final, TypeAlias
 
 from mesos_py.election import ELECTION_TIMEOUT_S
@@ -52,10 +53,13 @@ class Upload:
         user: The Unix user of the tasks. Defaults to the identity's user, or the current one.
         exclude: Shell patterns for names, or paths in the sandbox, to leave out of directories.
         identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
-        warn: Called with a message if a master's restart or failover could lose a durable upload.
-            Also called, from a background thread, if the master later refuses the upload. Defaults
-            to logging.
+        warn: Called with a message if files are left out unasked, or if a master's restart or
+            failover could lose a durable upload. Also called, from a background thread, if the
+            master later refuses the upload. Defaults to logging.
         durable: Store the upload on every running master's disk, for a job submitted next.
+        project: A folder whose contents are sent too, without `.git`, virtual environments and
+            what `.gitignore` names.
+        outputs: The tasks' output patterns. The project's files that match are not sent.
 
     Attributes:
         size: The size of the archive in bytes. Set by `open`.
@@ -72,17 +76,26 @@ class Upload:
         identity: Identity | None = None,
         warn: Callable[[str], None] | None = None,
         durable: bool = False,
+        project: str | os.PathLike[str] | None = None,
+        outputs: Sequence[str] = (),
     ) -> None:
-        for field, value in (("paths", paths), ("exclude", exclude)):
+        for field, value in (("paths", paths), ("exclude", exclude), ("outputs", outputs)):
             if isinstance(value, str | os.PathLike):
                 raise InvalidValue(field, str(value), "must be a list")
         self._sources = [packing.source_of(each) for each in paths]
         self._exclude = [packing.pattern_of(each) for each in exclude]
+        self._warn = warn or (lambda text: log.warning("upload is unavailable", why=text))
+        self._note = warn or (lambda text: log.warning("files are not sent", why=text))
+        if project is not None:
+            from mesos_py.uploads import projects
+
+            projects.check(projects.FIELD, root := Path(project), installs=False)
+            ignored = projects.Ignored(root, outputs, self._note)
+            self._sources.insert(0, packing.Source(str(root), PurePosixPath(), ignored))
         self._client = OperatorClient(
             master, election_timeout_s=ELECTION_TIMEOUT_S, identity=identity
         )
         self._user = user or self._client.identity.defaults.user or default_user()
-        self._warn = warn or (lambda text: log.warning("upload is unavailable", why=text))
         self._closed = threading.Event()
         self._keeper: threading.Thread | None = None
         self._digest = ""
@@ -138,7 +151,7 @@ class Upload:
         except UnsupportedProtocol:
             raise UnsupportedProtocol("this master is too old for uploads; upgrade it") from None
         self._client.election_timeout_s = 0.0
-        entries, size = packing.scan(self._sources, self._exclude, limit)
+        entries, size = packing.scan(self._sources, self._exclude, limit, warn=self._note)
         archive = archives.pack(stack, entries, lambda done: report("packing", done, size))
         self._digest, self.size = archive.digest, size
         return archive.file

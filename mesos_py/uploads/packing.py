@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import re
 import stat
 import tarfile
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from itertools import dropwhile
+from itertools import dropwhile, pairwise
 from pathlib import Path, PurePosixPath
 from typing import IO, Final, NamedTuple
 
@@ -23,13 +25,18 @@ MAX_ENTRIES: Final = 100_000
 MAX_DEPTH: Final = 64
 _LOG: Final = re.compile(r"std(out|err)(\.\d+)?")
 _END: Final = bytes(2 * tarfile.BLOCKSIZE)
+_REMEDY: Final = (
+    "Leave data out with --upload-exclude, `exclude` or a project's .gitignore, "
+    "and let tasks fetch it with --uri or `uris`"
+)
 
 
 class Source(NamedTuple):
-    """A local path and its destination in the sandbox."""
+    """A local path, its destination in the sandbox, and a test for the paths to leave out of it."""
 
     path: str
     name: PurePosixPath
+    skip: Callable[[Path], bool] | None = None
 
 
 class Entry(NamedTuple):
@@ -80,27 +87,82 @@ def scan(
     exclude: Sequence[str],
     max_bytes: int,
     skip: Callable[[Path], bool] = lambda _: False,
+    warn: Callable[[str], None] = lambda _: None,
 ) -> tuple[list[Entry], int]:
     """Return the entries and size of the archive without reading any file. Raises InvalidValue.
 
-    `skip` selects further local paths to leave out of directories.
+    `skip` selects further local paths to leave out of directories. If the files cannot be sent
+    with the virtual environments among them, each environment is left out and reported to `warn`.
     """
+    sources, environments = list(sources), []
+
+    def skip_more(path: Path) -> bool:
+        if not (is_skipped := skip(path)) and is_environment(path):
+            environments.append(str(path))
+            return True
+        return is_skipped
+
+    found = _scan(sources, exclude, max_bytes, skip_more)
+    if environments:
+        with contextlib.suppress(InvalidValue):
+            return _scan(sources, exclude, max_bytes, skip)
+    for path in environments:
+        warn(f"left out the virtual environment {path!r}, which works only on this machine")
+    return found
+
+
+def is_environment(path: Path) -> bool:
+    """Return whether a path is a virtual environment or a conda environment."""
+    return any(os.path.lexists(f"{path}/{name}") for name in ("pyvenv.cfg", "conda-meta"))
+
+
+def _scan(
+    sources: list[Source], exclude: Sequence[str], max_bytes: int, skip: Callable[[Path], bool]
+) -> tuple[list[Entry], int]:
     entries: dict[str, Entry] = {}
     size = len(_END)
     for source in sources:
-        for entry in _walk(source.path, source.name, exclude, skip, follow=True):
+        for entry in _walk(source.path, source.name, exclude, source.skip or skip, follow=True):
             other = entries.setdefault(entry.info.name, entry)
             if other is not entry:
                 require_mergeable(entry, other)
                 continue
             size += _packed_size(entry)
-            if size > max_bytes:
-                limit = f"{format_size(max_bytes)}, the master's --upload-max-size"
-                raise InvalidValue(FIELD, source.path, f"makes the upload larger than {limit}")
             if len(entries) > MAX_ENTRIES:
+                names = ", ".join(repr(name) for name, _ in _largest(entries.values(), lambda _: 1))
                 reason = f"exceeds the limit of {MAX_ENTRIES:,} files in one upload"
-                raise InvalidValue(FIELD, source.path, reason)
+                raise InvalidValue(FIELD, source.path, f"{reason}. Most are in {names}. {_REMEDY}")
+        if size > max_bytes:
+            limit = f"{format_size(max_bytes)}, the master's --upload-max-size"
+            reason = f"makes the upload larger than {limit}. {size_advice(entries.values())}"
+            raise InvalidValue(FIELD, source.path, reason)
     return list(entries.values()), size
+
+
+def size_advice(entries: Iterable[Entry]) -> str:
+    """Name the largest parts of an upload, and say how to do without them."""
+    parts = (f"{name!r} ({format_size(size)})" for name, size in _largest(entries, _packed_size))
+    return f"Largest: {', '.join(parts)}. {_REMEDY}"
+
+
+def _largest(entries: Iterable[Entry], weight: Callable[[Entry], int]) -> list[tuple[str, int]]:
+    """Return the heaviest top-level names, or in place of one, the part that dominates it."""
+    children: dict[PurePosixPath, Counter[PurePosixPath]] = defaultdict(Counter)
+    for entry in entries:
+        path, amount = PurePosixPath(entry.info.name), weight(entry)
+        for child, parent in pairwise((path, *path.parents)):
+            children[parent][child] += amount
+    top = children[PurePosixPath()]
+    while len(top) == 1 and (only := next(iter(top))) in children:
+        top = children[only]
+    found: list[tuple[str, int]] = []
+    for each in top.most_common(3):
+        part = each
+        while (inner := children[part[0]].most_common(1)) and inner[0][1] > 0.9 * each[1]:
+            part = inner[0]
+        if each[1] > 0.01 * top.total() or not found:
+            found.append((str(part[0]), part[1]))
+    return found
 
 
 def size_of(entries: Iterable[Entry]) -> int:
@@ -143,10 +205,10 @@ def _walk(
         below = name / child.name
         # Do not apply wildcards to the local path. They could match a parent of the uploaded
         # directory, and exclude every file.
-        if child.as_posix() in exclude or skip(child):
+        if child.as_posix() in exclude:
             continue
         texts = child.name, str(below)
-        if not any(fnmatchcase(text, each) for each in exclude for text in texts):
+        if not (any(fnmatchcase(text, each) for each in exclude for text in texts) or skip(child)):
             yield from _walk(str(child), below, exclude, skip)
 
 

@@ -25,6 +25,7 @@ from agent.os_level.users import User, Users
 from agent.os_level.volume_links import SandboxDir
 from agent.sandboxes.temporary import TempDirs
 from agent.sharing.requester import Requester
+from agent.venvs import steps
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError, Refused
 from mesos_py.model.images import has_image
@@ -172,10 +173,21 @@ class Launches:
         self._containers.fail(container.container_id, text, never_ran=True)
         self._events.flush_container_events()
 
+    def _abort_soon(self, container: TrackedContainer, error: BaseException) -> None:
+        # Defer the abort, because the core may still be running the effect that requested this
+        # launch.
+        asyncio.get_running_loop().call_soon(self._abort_launch, container, error)
+
     def _request(
         self, container: TrackedContainer, spec: ContainerSpec, user: User, extra: Preparation
     ) -> None:
         container.phase = Phase.STARTING
+        if steps.is_wanted(spec):
+            try:
+                spec = steps.with_step(spec, self._work_dir, user)
+            except (OSError, MesosPyError) as error:
+                self._abort_soon(container, error)
+                return
         temporary = self._temp_dirs.create(spec, user)
         request_for = partial(start_request, user=user, extra=extra, temporary=temporary)
         request = request_for(spec)
@@ -197,9 +209,7 @@ class Launches:
                 )
             except (OSError, MesosPyError) as error:
                 self._containers.supervisors.forget(spec.container_id)
-                # Defer the abort, because the core may still be running the effect that requested
-                # this launch.
-                asyncio.get_running_loop().call_soon(self._abort_launch, container, error)
+                self._abort_soon(container, error)
                 return
         elif images is not None:
             request = images.run_request(request)

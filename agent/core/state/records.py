@@ -63,6 +63,7 @@ class Exit(NamedTuple):
     is_complete: bool = False
     used: Consumption = UNMEASURED
     gpu_use: GpuUse | None = None
+    outputs_warning: str = ""
 
     @property
     def signal(self) -> int | None:
@@ -81,6 +82,8 @@ class Exit(NamedTuple):
     def fill(self, status: pb.TaskStatus) -> None:
         """Set the usage and the exit status in `status`, if they are known."""
         fill_usage(status.total_usage, self)
+        if self.outputs_warning:
+            status.outputs_warning = self.outputs_warning
         if self.status is None:
             return
         if self.signal is not None:
@@ -240,7 +243,9 @@ class Task:
     @property
     def is_setting_up(self) -> bool:
         """Whether the main command still waits for set-up steps or sidecars."""
-        return self.state == pb.TASK_STARTING and bool(self.info.setup or self.info.sidecars)
+        info = self.info
+        has_step = info.venv and not info.container.HasField("tty_info")
+        return self.state == pb.TASK_STARTING and bool(has_step or info.setup or info.sidecars)
 
     @property
     def is_killed(self) -> bool:

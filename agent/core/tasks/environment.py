@@ -10,6 +10,7 @@ from agent.core.state.agent_state import AgentState, Settings
 from agent.core.state.records import Executor, role_of
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import BACKOFF_MAX_S, ENDPOINT
+from mesos_py.model.project_files import VENV
 from mesos_py.resources import Resources, ranges
 from mesos_py.v1 import types_pb2 as pb
 
@@ -22,6 +23,8 @@ NUMBERED_PORTS = 100
 LISTED_PORTS = 1000
 # mesos-py extension: the sandbox's URL, which stays valid after the task ends.
 FILES_URL = "MESOS_PY_FILES_URL"
+# Keep `uv run` from installing the packages again, and a shell's profile from replacing PATH.
+_VENV_VARIABLES = {"UV_NO_SYNC": "1", "MESOS_PY_KEEP_PATH": "1"}
 
 _DURATION_UNITS = (
     ("weeks", 604_800 * 10**9),
@@ -53,13 +56,21 @@ def duration_text(seconds: float) -> str:
 
 def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dict[str, str]:
     """Return the variables that the agent sets for a command task."""
-    return {
+    found = {
         **common(state, executor),
         **port_variables(task.resources),
         **amount_variables(task.resources),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_ALLOCATION_ROLE": role_of(task, executor.framework),
     }
+    return with_venv(found | _VENV_VARIABLES, found, task) if task.venv else found
+
+
+def with_venv(variables: dict[str, str], own: dict[str, str], task: pb.TaskInfo) -> dict[str, str]:
+    """Put a task's virtual environment first in any PATH. `own` has the agent's variables."""
+    if not (task.venv and "PATH" in variables):
+        return variables
+    return variables | {"PATH": f"{own['MESOS_SANDBOX']}/{VENV}/bin:{variables['PATH']}"}
 
 
 def for_executor(

@@ -136,7 +136,7 @@ def _run_command(
     spec = _spec(s, executor, info.command, [info])
     spec.volumes = mounts_in(info.resources)
     spec.environment = environment.for_command(s, executor, info)
-    spec.command_environment = variables
+    spec.command_environment = environment.with_venv(variables, spec.environment, info)
     spec.container = info.container if info.HasField("container") else None
     task = _task(s, key, info, executor, now)
     task.checks = check_schedule.create_checks(task)

@@ -201,7 +201,7 @@ def parent_context(s: AgentState, executor: Executor) -> ParentContext:
     if not has_info or (not command.user and executor.framework.owner is None):
         text = "its user is not known: its checkpoint record was damaged"
         raise InvalidValue("container_id.parent", executor.container_id, text)
-    found |= environment.command_variables(command)
+    found |= environment.with_venv(environment.command_variables(command), found, first)
     return ParentContext(
         user=command.user or executor.framework.info.user,
         environment=found | executor.rendered_env | executor.device_env,

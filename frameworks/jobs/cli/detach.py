@@ -53,6 +53,7 @@ _MAPPED: Final = frozenset(
     | {"together", "torch", "per_agent", "until_leader_exits", "resources"}
     | {"containerizer", "registry_config", "priority", "preemptible", "pausable"}
     | {"spread", "same", "prefer_same", "kill_signal", "kill_grace_s", "time_limit_notice"}
+    | {"project", "outputs"}
     | {"master", "detach", "quiet", "rerun", "kill_mode", "rlimits", *DETACH_OPTIONS}
 )
 _ADVICE: Final = {
@@ -126,6 +127,8 @@ def queue(
             program=program,
             quiet=quiet,
             durable=True,
+            project=files.project,
+            outputs=spec.outputs,
         ) as uris:
             if uris:
                 job["uris"] = [*job.get("uris", ()), *uris]
@@ -230,6 +233,8 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "secret_env": list(env),
         "secret_files": dict(each.split("=", 1) for each in options["secret_files"]),
         "uris": [_uri_of(each) for each in spec.command.uris],
+        "venv": spec.venv,
+        "outputs": list(spec.outputs),
         "image": options["image"],
         "docker": _docker_of(spec, pull=options["pull"]),
         "containerizer": options["containerizer"],

@@ -181,7 +181,7 @@ def _request(
         value = template_sources.source_at(given, error.field) or error.value
         raise InvalidValue(error.field, value, reason) from None
     task, warnings = spec.task, strays + conversions
-    if job.get("files") and "files_digest" not in job:
+    if task.files and "files_digest" not in job:
         from frameworks.jobs.cli.files import local
 
         # Report a missing file before any job is applied.

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.cli import history
 from mesos_py.errors import NotFound
+from mesos_py.model.sidecars import IN_SETUP
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.v1.history_pb2 import TaskQuery
@@ -24,8 +25,6 @@ MAX_TASKS: Final = 200_000
 SUBMITTED_RUN: Final = 1
 # Successive history searches overlap by this much, to catch task exits that are reported late.
 _OVERLAP_S: Final = 60.0
-# The wait reason of a task that has not started its main command, but already has output.
-_IN_SETUP: Final = "running set-up step"
 # For more tasks than this, listing their framework is cheaper than looking up each task.
 _MAX_LOOKUPS: Final = 50
 
@@ -65,7 +64,7 @@ class TaskFinder:
                 if row["task_id"].startswith(self._prefix):
                     ids = row["task_id"], row["framework_id"], row["agent_id"]
                     state = "ended" if key == "ended" else row["state"]
-                    if state == "starting" and row.get("message", "").startswith(_IN_SETUP):
+                    if state == "starting" and row.get("message", "").startswith(IN_SETUP):
                         state = "running"
                     found[ids[0]] = LogTask(row["index"], row["start_time"] or 0.0, *ids, state)
         if job["type"] != "batch":

@@ -27,6 +27,11 @@ class Request(NamedTuple):
     # directory.
     file: str
 
+    @property
+    def has_files(self) -> bool:
+        """Whether the job ships local files."""
+        return any(map(self.body["job"].get, ("files", "project")))
+
 
 def request_of(
     job: JobSource,
@@ -37,7 +42,7 @@ def request_of(
 ) -> Request:
     """Read a job and the secrets that it names, and add the given secrets. Raises InvalidValue."""
     env, files = dict(secret_env or {}), secret_files or {}
-    local = ("secret_env", "secret_files", "registry_config", "files", "templates")
+    local = ("secret_env", "secret_files", "registry_config", "files", "project", "templates")
     if not isinstance(job, Mapping | str | os.PathLike):
         raise InvalidValue("job", job, "must be a dictionary or the path of a job file")
     if isinstance(job, Mapping) and not any(key in job for key in local):
@@ -64,7 +69,7 @@ class DefinitionCalls(Connection):
         """Upload a job's files, post its definition, and return the reply with all warnings."""
         own, warnings = self.identity.defaults, list(request.warnings)
         body = request.body | {"defaults": {"role": own.role or "*", "user": own.user or _user()}}
-        if body["job"].get("files"):
+        if request.has_files:
             from frameworks.jobs.cli.files.shipping import Shipper
 
             with contextlib.ExitStack() as stack:

@@ -99,7 +99,7 @@ class SubmissionCalls(DefinitionCalls):
                 given.pop("request_id", None)
             return self._call("POST", "", body=given)
 
-        with self._within(math.inf if body["job"].get("files") else self._call_limit_s):
+        with self._within(math.inf if request.has_files else self._call_limit_s):
             if credential:
                 env = fields.table("env", body["job"].get("env", {}))
                 body["job"]["env"] = env | self._task_variables

@@ -229,6 +229,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
     results.record(s, job, attempt, status)
     results.record_usage(s, job, attempt, reported)
+    notifications.on_outputs_at_risk(s, job, attempt, reported.outputs_warning)
     if job.type != BATCH:
         vacancies.keep_place(s, job, attempt)
 

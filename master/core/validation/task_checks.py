@@ -13,6 +13,7 @@ from master.core.state.records import Executor, Framework
 from mesos_py.base.enums import name_of
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, TooLarge
+from mesos_py.model import output_paths
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
@@ -115,6 +116,10 @@ def _check_optional_fields(task: pb.TaskInfo, resources: Resources) -> None:
     _check_volumes("container", task.container)
     _check_durations(task)
     _check_scheduling_facts(task)
+    if task.outputs:
+        output_paths.parse("outputs", task.outputs)
+    if task.venv and has_image(task.container):
+        raise InvalidValue("venv", True, "cannot be combined with an image")
     if task.setup or task.sidecars:
         check_processes(task)
         for where, each in processes_of(task):

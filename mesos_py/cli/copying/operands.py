@@ -21,10 +21,12 @@ class Source(NamedTuple):
     task: str
     path: str
     name: str
+    # Whether no path was given, which selects the declared outputs and the logs.
+    is_outputs: bool = False
 
 
 def parse_source(source: str, dest: str) -> Source:
-    """Parse TASK:PATH and check the direction of the copy. Raises InvalidValue."""
+    """Parse TASK or TASK:PATH, and check the direction of the copy. Raises InvalidValue."""
     if _REMOTE.fullmatch(dest):
         reason = (
             "cannot copy to a task; send files at its launch with `mesos-py run --upload PATH`, "
@@ -34,6 +36,8 @@ def parse_source(source: str, dest: str) -> Source:
     if not dest:
         raise InvalidValue("DEST", dest, "must not be empty")
     if not (match := _SOURCE.fullmatch(source)):
+        if source and not re.match(r"[.]*(/|$)", source):
+            return Source(source.replace("\\:", ":"), "", "", is_outputs=True)
         raise InvalidValue("TASK:PATH", source, "must name a task and a path, such as train:out")
     task, path = match.groups()
     parts = [part for part in path.split("/") if part]

@@ -68,7 +68,7 @@ def _flag(name: str) -> str:
 def set_directory(
     to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
 ) -> None:
-    """Set the working directory to --chdir, or else to the sandbox if files are uploaded.
+    """Set the working directory to --chdir, or else to the sandbox if files go in or out.
 
     Raises InvalidValue.
     """
@@ -76,7 +76,7 @@ def set_directory(
     if container is None or options["image"] is None:
         if directory is not None:
             in_directory(to_run, "--chdir", directory)
-    elif directory is not None or options.get("uploads"):
+    elif directory is not None or any(map(options.get, ("uploads", "project", "outputs"))):
         inside = as_path("--chdir", "." if directory is None else directory)
         path = str(_SANDBOX_IN_IMAGE / inside)
         # Unlike a `cd` wrapper, this parameter needs no shell in the image. It also works on runc.

@@ -7,7 +7,8 @@ from typing import Final
 SECTIONS: Final = {
     "Task": "--name --instances --role --user --shell --chdir --env",
     "Resources": "--cpus --mem --disk --gpus --resource --ports --rlimit",
-    "Files and secrets": "--upload --upload-exclude --uri --secret-env --secret-file",
+    "Files and secrets": "--project --upload --upload-exclude --uri --output --secret-env "
+    "--secret-file",
     "Input and output": "--interactive --tty --prefix --pipe --quiet",
     "Running in the background": "--detach --after --hold --start-at --front "
     "--max-failures --preemption-signal --notify --notify-on --notify-via",

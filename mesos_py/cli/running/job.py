@@ -124,6 +124,8 @@ class Spec:
     # Whether an interrupted instance runs again. None selects the defaults of `RetryPolicy`.
     rerun: bool | None = None
     gpu_model: str = ""
+    venv: bool = False
+    outputs: tuple[str, ...] = ()
 
     @property
     def grace_s(self) -> float:
@@ -501,6 +503,8 @@ class Job:
             resources=resources.to_proto(),
             command=self.spec.command,
             health_check=self.spec.health,
+            venv=self.spec.venv,
+            outputs=self.spec.outputs,
         )
         add_variables(task, self._variables(instance))
         if self.spec.container is not None:

@@ -13,16 +13,19 @@ from mesos_py.errors import InvalidValue
 
 @dataclass(frozen=True)
 class LocalFiles:
-    """The values for `--upload` and `--upload-exclude`, and advice in case the command fails."""
+    """The values for `--upload` and related options, and advice in case the command fails."""
 
     paths: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
     hint: str = ""
+    project: Path | None = None
 
 
 def files_of(options: dict[str, Any]) -> LocalFiles:
     """Return what to upload, including a program such as ./job.sh. Raises InvalidValue."""
     paths, exclude = tuple(options.get("uploads", ())), tuple(options.get("upload_exclude", ()))
+    if project := options.get("project_root"):
+        return LocalFiles(paths, exclude, _ignored_hint(project, options), project)
     if exclude and not paths:
         raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
     words = _words(options)
@@ -45,6 +48,19 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
         option = f"--upload {shlex.quote(name.parts[0])}"
         hint = f"{str(name)!r} is a local file that tasks do not get; to send it, add {option}"
     return LocalFiles(paths, exclude, hint)
+
+
+def _ignored_hint(project: Path, options: dict[str, Any]) -> str:
+    """Return a hint for a command that names a file that the project leaves out, or ""."""
+    from mesos_py.uploads.projects import Ignored
+
+    is_ignored, sent = Ignored(project, (), lambda _: None), set(map(Path, options["uploads"]))
+    for word in filter(_is_file, _words(options)):
+        path = Path(os.path.abspath(word))  # noqa: PTH100
+        inside = [each for each in (path, *path.parents) if project in each.parents]
+        if sent.isdisjoint(inside) and any(map(is_ignored, inside)):
+            return f"--project leaves out {word!r}; to send it, add --upload {shlex.quote(word)}"
+    return ""
 
 
 def _program_hint(program: str) -> str:

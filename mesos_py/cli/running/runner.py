@@ -29,6 +29,7 @@ from mesos_py.constraints import can_run
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import FrameworkRemoved, InvalidValue, TooLarge
 from mesos_py.model.image_runtimes import required_runtime
+from mesos_py.model.sidecars import IN_SETUP
 from mesos_py.model.stopping import grace_warning
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.model.time_limits import decode_limits
@@ -144,6 +145,11 @@ class Runner:
         # The groups of queued instances (see `Job.groups`) for which offers may have been declined.
         self._declined_for: set[frozenset[str]] = set()
         self._watchdog: Watchdog | None = None
+
+    @property
+    def framework_id(self) -> str:
+        """The ID of the run's framework, once it has subscribed."""
+        return self._client.framework_id
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
@@ -451,9 +457,12 @@ class Runner:
         may_repeat = outcome.again or (outcome.ended and self._job.spec.together is not None)
         if may_repeat and (is_maintenance(status) or not outcome.ran):
             self._copies.excuse(task_id)
-        if outcome.ran or (outcome.ended and not lost and not is_handed_back(status)):
+        if status.outputs_warning:
+            self._warn(f"warning: {title}: {status.outputs_warning}")
+        has_output = outcome.ran or status.wait_reason.startswith(IN_SETUP)
+        if has_output or (outcome.ended and not lost and not is_handed_back(status)):
             framework_id = self._client.framework_id
-            self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
+            self._copies.follow(framework_id, task_id, instance.index, title, ran=has_output)
         if outcome.ran:
             self._stdin.on_update(self._client.framework_id, task_id)
         if lost:

@@ -92,6 +92,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
         is_gang=bool(gang_flag(options)),
         stopping=stopping_of(options),
         gpu_model=parse_gpus("--gpus", options["gpus"]).model,
+        venv=options.get("venv", False),
+        outputs=options.get("outputs", ()),
     )
 
 

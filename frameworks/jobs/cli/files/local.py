@@ -6,13 +6,21 @@ import contextlib
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 from typing import Final
 
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
-from frameworks.jobs.core.spec.files import FileEntry, member_of, parse_entries, path_of
+from frameworks.jobs.core.spec.files import (
+    PROJECT,
+    FileEntry,
+    has_venv,
+    member_of,
+    parse_entries,
+    parse_outputs,
+    path_of,
+)
 from frameworks.jobs.core.spec.volume import parse_volumes
 from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
@@ -24,7 +32,7 @@ _ALWAYS_EXCLUDED: Final = (".git", ".hg", ".svn", "__pycache__", ".DS_Store")
 _MAX_LINK_DEPTH: Final = 40
 
 
-def scan(job: Json, file: str) -> list[packing.Entry]:
+def scan(job: Json, file: str, warn: Callable[[str], None] = lambda _: None) -> list[packing.Entry]:
     """List the files to pack for a job, without reading their content. Raises InvalidValue.
 
     `file` is the job file, to which the job's paths are relative.
@@ -38,12 +46,14 @@ def scan(job: Json, file: str) -> list[packing.Entry]:
     left_out = {*secrets, _inode(0 if file == "-" else Path(file))} - {None}
     members: dict[str, packing.Entry] = {}
     for entry in parse_entries(job):
-        root = local_path(file, entry.source)
+        root, is_ignored = local_path(file, entry.source), None
+        if entry.field == PROJECT:
+            root, is_ignored = _project(job, root, warn)
         if (inode := _inode(root)) in secrets:
             reason = f"is also the source of {secrets[inode]}, and diffs would show its content"
             raise InvalidValue(entry.field, entry.source, reason)
         try:
-            for each in _walk(entry, root, left_out):
+            for each in _walk(entry, root, left_out, is_ignored, warn):
                 packing.require_mergeable(each, members.setdefault(each.info.name, each))
         except InvalidValue as error:
             raise InvalidValue(entry.field, error.value, error.reason) from None
@@ -62,10 +72,30 @@ def is_excluded(entry: FileEntry, below: PurePosixPath) -> bool:
     return any(fnmatchcase(str(below), each.removeprefix(prefix)) for each in entry.exclude)
 
 
+def _project(
+    job: Json, root: Path, warn: Callable[[str], None]
+) -> tuple[Path, Callable[[Path], bool]]:
+    """Return a project's folder, and a test for the paths to leave out."""
+    from mesos_py.uploads import projects
+
+    if job[PROJECT] is True:
+        root = projects.find_root(root.resolve())
+    projects.check(PROJECT, root, installs=has_venv(job))
+    if "image" in job and "venv" not in job:
+        warn("with image, the project's packages must be in the image; confirm with venv = false")
+    return root, projects.Ignored(root, parse_outputs(job), warn)
+
+
 def _walk(
-    entry: FileEntry, root: Path, left_out: set[tuple[int, int] | None]
+    entry: FileEntry,
+    root: Path,
+    left_out: set[tuple[int, int] | None],
+    is_ignored: Callable[[Path], bool] | None,
+    warn: Callable[[str], None],
 ) -> Iterator[packing.Entry]:
     def skip(path: Path) -> bool:
+        if is_ignored and is_ignored(path):
+            return True
         return is_excluded(entry, PurePosixPath(path.relative_to(root))) or _inode(path) in left_out
 
     if _inode(root) is None:
@@ -77,7 +107,7 @@ def _walk(
     elif root.is_file() and entry.exclude:
         raise InvalidValue(entry.field, str(root), "is a file, but exclude applies to folders")
     source = packing.Source(str(root), member_of(entry.path))
-    for each in packing.scan([source], (), sys.maxsize, skip)[0]:
+    for each in packing.scan([source], (), sys.maxsize, skip, warn)[0]:
         # Like Git, keep only whether a file is executable.
         is_plain = each.info.isfile() and not each.info.mode & stat.S_IXUSR
         each.info.mode, each.info.mtime = 0o644 if is_plain else 0o755, 0

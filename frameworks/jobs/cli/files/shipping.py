@@ -11,7 +11,9 @@ from frameworks.jobs.cli import display
 from frameworks.jobs.cli.files import contents, local
 from frameworks.jobs.core.spec.files import (
     DIGEST_FIELD,
+    PROJECT,
     FileEntry,
+    has_files,
     member_of,
     parse_entries,
     path_of,
@@ -56,7 +58,7 @@ class Shipper:
     def apply(self, post: Callable[..., Json], request: Json, file: str, *, dry_run: bool) -> Json:
         """Apply a job with its files, which are relative to `file`. Raises MesosPyError."""
         job = request["job"]
-        if not job.get("files"):
+        if not has_files(job):
             return post(**request, dry_run=dry_run)
         # Do a dry run first to learn the job's user, which only the master knows. The dry run also
         # rejects an invalid job before a long upload.
@@ -115,10 +117,13 @@ class Shipper:
 
     def _pack(self, job: Json, file: str, user: str) -> Archive:
         limit = self._operator.put_upload(PutUploadRequest(user=user)).max_bytes
-        entries = local.scan(job, file)
+        entries = local.scan(job, file, lambda text: self._warn(f"job {job['name']}: {text}"))
         if (size := packing.size_of(entries)) > limit:
             reason = f"is more than {format_size(limit)}, the master's --upload-max-size"
-            raise InvalidValue("files", format_size(size), reason)
+            field = "files" if job.get("files") else PROJECT
+            raise InvalidValue(
+                field, format_size(size), f"{reason}. {packing.size_advice(entries)}"
+            )
         if links := local.dangling_links(job, entries):
             more = f" (and {len(links) - 1} more)" if len(links) > 1 else ""
             self._warn(

@@ -60,7 +60,7 @@ def _follow(client: JobClient, target: Target, until_s: float) -> str:
     """Return the final state of a submission or index. Raises TimeoutError."""
     number, index = target.submission.number, target.only
     title = str(number) if index is None else f"{number}_{index}"
-    state, last, said_s = "", "", -math.inf
+    state, last, warning, said_s = "", "", "", -math.inf
     for each in client.watch(
         [number], records=index is not None, timeout_s=until_s - time.monotonic()
     ):
@@ -73,6 +73,8 @@ def _follow(client: JobClient, target: Target, until_s: float) -> str:
         if text != last and (is_new or time.monotonic() - said_s >= _REPORT_INTERVAL_S):
             last, said_s = text, time.monotonic()
             display.say(text)
+        if each.warning and each.warning != warning:
+            display.say(f"warning: {(warning := each.warning)}")
         if index is not None and state in _ENDED:
             break
     if state == "failed":

@@ -51,7 +51,7 @@ def is_current(job: Job, version: Version) -> bool:
     def content(each: Version) -> object:
         # Port equality ignores the service port and the labels, so compare all fields.
         ports = [astuple(port) for port in each.spec.task.ports]
-        keys = "secret_files", "registry_config", "files"
+        keys = "secret_files", "registry_config", "files", "project"
         sources = [each.document.get(key) or None for key in keys]
         return each.revision, each.spec, ports, sources, each.annotations
 

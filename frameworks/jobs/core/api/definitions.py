@@ -10,7 +10,7 @@ from typing import Any, Final
 from frameworks.common import job_fields
 from frameworks.jobs.core.control.dependencies import find_parent, gates_of
 from frameworks.jobs.core.spec import JobSpec, templates
-from frameworks.jobs.core.spec.files import DIGEST_FIELD
+from frameworks.jobs.core.spec.files import DIGEST_FIELD, has_files
 from frameworks.jobs.core.spec.job import BATCH, parse_job, parse_role
 from frameworks.jobs.core.spec.volume import role_for
 from frameworks.jobs.core.state import naming
@@ -148,12 +148,13 @@ def _check_files(body: Mapping[str, Any], version: Version, job: Job | None) -> 
 
     An upload belongs to one Unix user, which must be the user that the tasks run as.
     """
-    if not version.document.get("files"):
+    if not has_files(version.document):
         fields.refuse(body, ("files_user",), "applies only to a job with files")
         return
     if (digest := version.document.get(DIGEST_FIELD)) is None:
         reason = f"needs {DIGEST_FIELD}; `mesos-py job apply` sends the files and sets that field"
-        raise InvalidValue("files", version.document["files"], reason)
+        key = "files" if version.document.get("files") else "project"
+        raise InvalidValue(key, version.document[key], reason)
     stored = job.versions.values() if job is not None else ()
     users = [body.get("files_user"), *(each.user for each in stored if digest in each.uploads)]
     if version.user not in users and not body.get("dry_run"):

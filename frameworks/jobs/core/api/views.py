@@ -61,6 +61,7 @@ def summary(s: State, job: Job) -> Json:
 
 def _warning(s: State, job: Job) -> str:
     found = [refreshes.describe_problems(job), job.undelivered]
+    found.append(job.last_run.outputs_warning if job.last_run else "")
     if s.rewind.id:
         found.append(repeats.describe(s, job) if job.type == BATCH else adoption.describe(job))
     return "; ".join(filter(None, found))

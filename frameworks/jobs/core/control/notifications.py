@@ -15,7 +15,7 @@ from frameworks.jobs.core.state.outbox import Notification
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_duration
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, shortened
 from mesos_py.notifications import channels
 from mesos_py.v1.types_pb2 import IdleGpus
 
@@ -24,6 +24,7 @@ _LEAD_SHARE: Final = 0.1
 _MIN_LEAD_S: Final = 600.0
 # The master can cancel a revocation. A preemption this long after the notice counts as a new one.
 _PREEMPTION_S: Final = 3600.0
+_MAX_REASON_CHARS: Final = 300
 _ENDINGS: Final = {"succeeded": "has succeeded", "failed": "has failed"}
 
 
@@ -73,6 +74,21 @@ def on_idle(s: State, job: Job, attempt: Attempt, idle: IdleGpus) -> None:
     if is_wanted and _mark(s, job, attempt, event, idle.since_time):
         advice = f". To keep the GPUs, use one before {texts.moment(idle.reclaim_time)}"
         _warn(s, job, attempt, what, idle.message + advice * (event == "reclaim"))
+
+
+def on_outputs_at_risk(s: State, job: Job, attempt: Attempt, reason: str) -> None:
+    """Store and report a run's first warning about its outputs, even without `notify`."""
+    if not reason or (run := job.runs.get(attempt.run)) is None or run.outputs_warning:
+        return
+    advice = f"Fetch them with: mesos-py cp {texts.handle(job, run)} DEST"
+    run.outputs_warning = f"on {attempt.host}, {shortened(reason, _MAX_REASON_CHARS)}. {advice}"
+    s.save(job, run)
+    if run.submission is not None:
+        run.submission.outputs_warning = run.outputs_warning
+        s.ledger.save(run.submission)
+    if s.outbox.channels:
+        details = [f"Reason: {reason}", f"Host: {attempt.host}", advice]
+        _post(s, job, run, "may lose its outputs early", details)
 
 
 def watch_time_limits(s: State, job: Job) -> None:

@@ -71,6 +71,8 @@ def template_of(version: Version, job_name: str = "") -> TaskInfo:
         )
     if task.files:
         task.files.add_to(info)
+    info.venv = task.has_venv
+    info.outputs.extend(task.outputs)
     if task.starts_in_sandbox:
         start_in_sandbox(info)
     if has_image(task.container):

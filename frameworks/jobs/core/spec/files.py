@@ -1,4 +1,4 @@
-"""Parse a job's `files` field, which ships local files to the job's tasks.
+"""Parse a job's `files` and `project`, which ship local files to its tasks, and its `outputs`.
 
 `job apply` packs the files into one archive and uploads the archive. The job definition stores only
 the list of files and `files_digest`, the archive's SHA-256.
@@ -15,11 +15,13 @@ from frameworks.jobs.core.spec.paths import task_path
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model import output_paths
 from mesos_py.model.images import normalize_path
 from mesos_py.model.task_input import DIGEST, MOUNTED_FILES, UPLOAD_PREFIX
 from mesos_py.v1.types_pb2 import TaskInfo, Volume
 
 DIGEST_FIELD: Final = "files_digest"
+PROJECT: Final = "project"
 _SANDBOX_IN_IMAGE: Final = "/mnt/mesos/sandbox"
 _MAX_ENTRIES: Final = 100
 
@@ -92,9 +94,32 @@ def parse_files(job: Mapping[str, Any]) -> Files | None:
     return Files(digest, tuple(sorted(mounts)), paths != mounts)
 
 
+def has_files(job: Mapping[str, Any]) -> bool:
+    """Return whether a job ships local files."""
+    return bool(job.get("files") or job.get(PROJECT))
+
+
 def parse_entries(job: Mapping[str, Any]) -> tuple[FileEntry, ...]:
-    """Read the entries of `files` from a job's table."""
-    return fields.items("files", job.get("files", []), _MAX_ENTRIES, partial(_entry, job))
+    """Read the entries of `files` from a job's table, after an entry for its project."""
+    entries = fields.items("files", job.get("files", []), _MAX_ENTRIES, partial(_entry, job))
+    if (project := job.get(PROJECT, False)) is False:
+        return entries
+    source = "." if project is True else fields.name(PROJECT, project)
+    return FileEntry(PROJECT, source, ".", (), needs_folder=True), *entries
+
+
+def has_venv(job: Mapping[str, Any]) -> bool:
+    """Read `venv`, which is on by default for a project without an image."""
+    default = bool(job.get(PROJECT)) and "image" not in job
+    if (found := fields.boolean("venv", job.get("venv", default))) and "image" in job:
+        raise InvalidValue("venv", found, "cannot be combined with image")
+    return found
+
+
+def parse_outputs(job: Mapping[str, Any]) -> tuple[str, ...]:
+    """Read the patterns in `outputs`."""
+    given = fields.items("outputs", job.get("outputs", []), output_paths.MAX_PATTERNS, fields.name)
+    return output_paths.parse("outputs", given)
 
 
 def _entry(job: Mapping[str, Any], where: str, value: object) -> FileEntry:

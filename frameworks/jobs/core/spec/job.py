@@ -47,7 +47,7 @@ _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
-    *("rerun", "preemption_signal", "interactive", "terminal", "notify"),
+    *("rerun", "preemption_signal", "interactive", "terminal", "notify", "outputs"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -56,6 +56,7 @@ FIELDS: Final = (
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
     *("files", "files_digest", "templates", "expand_variables", "setup", "sidecars", "kill_mode"),
+    *("project", "venv"),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,

@@ -8,7 +8,7 @@ from functools import cached_property, partial
 from typing import Any, Final
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.spec.files import Files, parse_files
+from frameworks.jobs.core.spec.files import Files, has_venv, parse_files, parse_outputs
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
 from frameworks.jobs.core.spec.paths import task_path
@@ -63,6 +63,8 @@ class TaskSpec:
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
     has_terminal: bool
+    has_venv: bool
+    outputs: tuple[str, ...]
     # Excluded from equality, so that changing how tasks are stopped does not restart tasks.
     has_preemption_signal: bool = field(compare=False)
     has_kill_mode: bool = field(compare=False)
@@ -77,6 +79,8 @@ class TaskSpec:
             "preemption_signal": self.has_preemption_signal,
             "kill_mode": self.has_kill_mode,
             "terminal": self.has_terminal,
+            "venv": self.has_venv,
+            "outputs": self.outputs,
         }
         return tuple(name for name, value in used.items() if value)
 
@@ -100,6 +104,7 @@ class TaskSpec:
         """
         has_files = any(each.path and each.path[0] != "/" for each in self.templates)
         has_files |= self.files is not None and self.files.has_relative_paths
+        has_files |= bool(self.outputs)
         return has_files and self.command is not None and has_image(self.container)
 
     @property
@@ -153,6 +158,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         setup=setup,
         sidecars=sidecars,
         has_terminal=fields.boolean("terminal", job.get("terminal", False)),
+        has_venv=has_venv(job),
+        outputs=parse_outputs(job),
         has_preemption_signal="preemption_signal" in job,
         has_kill_mode="kill_mode" in job,
     )

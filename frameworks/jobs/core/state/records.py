@@ -366,6 +366,8 @@ class Run:
     # For a submitted gang: the `Result.usage` of the members that have ended since its last start.
     usage: Sequence[float] = field(default=(), metadata={"format": 10})
     gpu_usage: Sequence[float] = field(default=(), metadata={"format": 11})
+    # Why an agent may remove the outputs of some tasks early.
+    outputs_warning: str = field(default="", metadata={"format": 12})
     # For each event, when the owner was last notified, and of which time limit.
     notified: dict[str, list[float]] | None = field(default=None, metadata={"format": 11})
     submission: Submission | None = field(default=None, init=False)

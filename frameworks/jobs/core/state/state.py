@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
@@ -59,7 +60,7 @@ def _keeps_uploads(job: Job, version: Version) -> bool:
     """
     if job.active_runs or "delete_after" not in job.current.document:
         return True
-    has_files, run = bool(version.document.get("files")), job.last_run
+    has_files, run = DIGEST_FIELD in version.document, job.last_run
     if job.submission is None or run is None:
         return has_files
     # Keep the uploads of an unsuccessful submission that the user is likely to requeue. A requeue

@@ -94,6 +94,8 @@ class Submission:
     # name are active. Only those from number `name_limit_from` count. Cleared once that is so.
     name_limit: int = field(default=0, metadata={"format": 10})
     name_limit_from: int = field(default=0, metadata={"format": 10})
+    # As in `Run`. The outputs outlive the job and its runs.
+    outputs_warning: str = field(default="", metadata={"format": 12})
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)

@@ -15,6 +15,7 @@ from mesos_py.cli import completers
 from mesos_py.cli.access.scripts import script
 from mesos_py.cli.commands.tasks import run
 from mesos_py.cli.main import import_own_package
+from mesos_py.cli.running import project_options
 from mesos_py.cli.running.resource_options import gpu_defaults
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.workdir_option import as_path
@@ -28,7 +29,8 @@ _SECTIONS: Final = {
     "Resources": "--cpus --mem --disk --gpus --resource --rlimit",
     "Scheduling": "--role --priority --host",
     "Notifications": "--notify --notify-on --notify-via",
-    "Files and secrets": "--upload --upload-exclude --uri --secret-env --secret-file",
+    "Files and secrets": "--project --upload --upload-exclude --uri --output --secret-env "
+    "--secret-file",
     "Container and network": "--image --pull --registry-config --volume --network --own-network",
 }
 # How the options differ from those of `run`.
@@ -39,6 +41,7 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
         "help": "End the shell after this time.  [default: 8h, or the role's if less]"
     },
     "chdir": {"help": "Directory on the agent.  [default: the current one, or else your home]"},
+    "outputs": {"help": "A file, folder or pattern to keep for 30 days. Repeatable."},
     "kill_grace_s": {"help": "Time that programs get to exit at the time limit.  [default: 10s]"},
     "image": {"help": "OCI or Docker image to run the shell in, on runc."},
     "registry_config": {
@@ -101,7 +104,8 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
     # mesos_py must not import frameworks, so the function that submits is loaded by name.
     import_own_package("frameworks")
     open_shell = plugins.resolve("mesos_py.jobs", _ENTRY_POINTS, "shell")
-    return int(open_shell(master, work, as_run_options(given | gpu_defaults(master, given))))
+    given |= project_options.resolved(given) | gpu_defaults(master, given)
+    return int(open_shell(master, work, as_run_options(given)))
 
 
 def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
@@ -120,7 +124,8 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
         directory = as_path("--chdir", f"./{rest}" if top == "~" else given["chdir"])
         # A missing directory ends a new shell, but not a later `exec`, which has another $0.
         change = "cd; " * (top == "~") + 'cd -- "$1" || [ "$0" = sh ] || exit 126'
-    if given["chdir"] is None and not (given["uploads"] or given["uris"]):
+    has_files = any(options[key] for key in ("project", "uploads", "uris", "outputs"))
+    if given["chdir"] is None and not has_files:
         # An image's WORKDIR is a better default than the empty home directory in the image.
         change += "" if given["image"] else " || cd 2>/dev/null"
         directory = _current_directory()

@@ -23,6 +23,7 @@ from mesos_py.cli.running.detach_options import detach_options, refuse_detach_op
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.help import SECTIONS, SIMILAR_OPTIONS
 from mesos_py.cli.running.pause_options import pause_option
+from mesos_py.cli.running.project_options import project_options, resolved
 from mesos_py.cli.running.resource_options import gpu_defaults
 from mesos_py.cli.running.spec_options import (
     MAX_NAME,
@@ -154,6 +155,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
         "executable, cache, keep (do not extract), as=NAME. Repeatable."
     ),
 )
+@project_options
 @upload_options
 @click.option(
     "--chdir",
@@ -335,6 +337,7 @@ def command(master: str | None, **options: Any) -> int:
       mesos-py run 'hostname; nproc'                 # a shell command
       mesos-py run -n 8 --mem 2GB -- uname -a        # eight instances
       mesos-py run --upload data ./job.sh            # a local script and its data
+      mesos-py run --project -- python train.py      # a project and its packages
       mesos-py run --detach --retry 3 ./train.sh     # continues after you log out
       mesos-py run --image python:3.13 -- python -V  # in a container
       mesos-py run -it --cpus 2                      # an interactive shell
@@ -354,7 +357,7 @@ def command(master: str | None, **options: Any) -> int:
 
     Ctrl-C stops the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
-    options |= gpu_defaults(master, options)
+    options |= resolved(options) | gpu_defaults(master, options)
     if options["detach"]:
         # mesos_py must not import frameworks, so the function that submits is loaded by name.
         from mesos_py.base import plugins
@@ -380,12 +383,14 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
     from mesos_py.cli.deadline import Deadline
     from mesos_py.cli.running.runner import CONNECT_S, Runner
     from mesos_py.election.zookeeper.url import is_zookeeper
+    from mesos_py.model.task_features import require_support
     from mesos_py.operator import OperatorClient
     from mesos_py.telemetry import logs
     from mesos_py.v1.operator_pb2 import Call
 
-    async def go() -> int:
-        return await Runner(job, settings, deadline).run()
+    async def go() -> tuple[int, str]:
+        runner = Runner(job, settings, deadline)
+        return await runner.run(), runner.framework_id
 
     process.resume_gc()
     logs.setup("error")
@@ -403,16 +408,32 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
             if not is_zookeeper(settings.master):
                 with OperatorClient(settings.master, timeout_s=CONNECT_S) as client:
                     client.execute(Call(type=Call.GET_HEALTH))
+            if job.spec.venv or job.spec.outputs:
+                with OperatorClient(settings.master) as client:
+                    agents = [each.agent_info for each in client.agents()]
+                require_support(agents, "--project" if job.spec.venv else "--output", "venv")
             user, quiet = settings.framework.user, settings.quiet
             sending = uploaded(
-                files.paths, files.exclude, settings.master, user=user, program=program, quiet=quiet
+                files.paths,
+                files.exclude,
+                settings.master,
+                user=user,
+                program=program,
+                quiet=quiet,
+                project=files.project,
+                outputs=job.spec.outputs,
             )
             for value in stack.enter_context(sending):
                 job.spec.command.uris.add(value=value)
-        code = asyncio.run(go())
+        code, framework_id = asyncio.run(go())
         if code and job.given_up is None and files.hint and not quiet:
             click.echo(f"{program}: {files.hint}", err=True)
-        return code
+    if job.spec.outputs:
+        from mesos_py.cli.running.outputs import copy_back
+
+        copy_code = copy_back(job, settings, framework_id)
+        return code or copy_code
+    return code
 
 
 def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:

@@ -43,8 +43,9 @@ class Viewer:
         cause, view["message"] = "", submission.message
         if progress.job is not None and progress.run is not None:
             cause, view["message"] = self._wait(progress.job)
-        if (job := self._s.ledger.job_of(submission)) is not None and job.undelivered:
-            view["warning"] = job.undelivered
+        job = self._s.ledger.job_of(submission)
+        if any(warnings := (submission.outputs_warning, job.undelivered if job else "")):
+            view["warning"] = "; ".join(filter(None, warnings))
         if indices is None:
             view["counts"] = progress.counts()
         else:

@@ -1,0 +1,158 @@
+"""Build the shared environment of the project in the current directory, and the task's own."""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+from agent import venvs
+from agent.venvs import keys, layers
+from mesos_py.model.project_files import LOCK, NO_DEPENDENCIES, VENV, dependency_file
+
+# A link to a shared environment's interpreter, which is created when the environment is complete.
+_READY: Final = "interpreter"
+# Lists the packages that each task must add to a shared environment.
+_LOCAL: Final = "local-packages.json"
+_MB_PER_DOWNLOAD: Final = 32
+
+
+def main(program: str, cache: Path, container_id: str, snapshot: str) -> int:
+    """Create `.venv`, and return the exit code. `program` is uv's path."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    root = Path.cwd()
+    try:
+        if (file := dependency_file(root)) is None:
+            _say(NO_DEPENDENCIES)
+        elif os.path.lexists(VENV):
+            raise ValueError(f"already contains {VENV}; leave it out of the upload")
+        elif os.pathsep in str(root):
+            raise ValueError(f"is in {root}, which cannot be in PATH; use a task ID without ':'")
+        else:
+            _Builder(program, cache, root, file).build(container_id, snapshot)
+    except subprocess.CalledProcessError as error:
+        is_killed = error.returncode == -signal.SIGKILL
+        why = "uv was killed; give the task more memory" if is_killed else "see uv's output above"
+    except ValueError as error:
+        why = f"the project {error}"
+    except OSError as error:
+        why = str(error)
+    else:
+        return 0
+    _say(f"cannot build the environment: {why}")
+    return 1
+
+
+class _Builder:
+    def __init__(self, program: str, cache: Path, root: Path, file: str) -> None:
+        self._program, self._root, self._file = program, root, file
+        self._shared = cache / keys.key_of(root, file, os.environ)
+        mem_mb = int(float(os.environ.get("MESOS_TASK_MEM", "0")))
+        # uv sizes its work for the whole host, which would exceed a small task's memory.
+        width = str(min(16, max(2, mem_mb // _MB_PER_DOWNLOAD)))
+        self._variables = {
+            "UV_CACHE_DIR": str(cache / venvs.DOWNLOADS),
+            "UV_PYTHON_INSTALL_DIR": str(cache / venvs.INTERPRETERS),
+            "UV_SYSTEM_CERTS": "1",
+            "UV_CONCURRENT_DOWNLOADS": width,
+            "UV_CONCURRENT_INSTALLS": width,
+            **os.environ,
+            "UV_PROJECT_ENVIRONMENT": str(self._shared),
+            # The agent's own Python is the last choice before a download.
+            "PATH": os.pathsep.join([*os.get_exec_path(), f"{sys.base_prefix}/bin"]),
+        }
+        self._variables.pop("VIRTUAL_ENV", None)
+
+    def build(self, container_id: str, snapshot: str) -> None:
+        shared, own = self._shared, self._root / VENV
+        # Keep the agent from pruning the cache until this process exits.
+        fcntl.flock(os.open(shared.parent, os.O_RDONLY), fcntl.LOCK_SH)
+        (shared.parent / container_id).symlink_to(shared.name)
+        pristine = None
+        if not self._is_ready():
+            pristine = layers.listing(self._root)
+            with shared.with_suffix(".lock").open("w") as lock:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    _say("waiting for another task to build the environment")
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                if not self._is_ready():
+                    self._build_shared()
+        shared.touch()
+        self._uv("venv", "--quiet", "--no-project", "--python", shared, "--prompt", "project", own)
+        layers.link(own, shared, self._program)
+        if local := json.loads((shared / _LOCAL).read_bytes()):
+            record = shared / "installs" / snapshot
+            if not (snapshot and layers.replay(record, self._root)):
+                before = (pristine or layers.listing(self._root)) | layers.listing(own)
+                self._install(own, local)
+                if snapshot:
+                    layers.record(record, self._root, before)
+
+    def _is_ready(self) -> bool:
+        # An upgrade of the host can remove the interpreter, or give its name to another version.
+        try:
+            python = (self._shared / "bin/python").resolve(strict=True)
+            return python == (self._shared / _READY).readlink()
+        except OSError:
+            return False
+
+    def _build_shared(self) -> None:
+        shared, began_s = self._shared, time.monotonic()
+        _say(f"building the environment from {self._file}")
+        shutil.rmtree(shared, ignore_errors=True)
+        # The scripts of a relocatable environment use the Python beside them, so copies work.
+        self._uv("venv", "--quiet", "--relocatable", shared)
+        if self._file == LOCK:
+            self._uv("sync", *(() if "UV_FROZEN" in os.environ else ("--locked",)))
+        else:
+            self._uv("pip", "install", "--python", shared, "-r", self._file)
+        # The project's own code differs between tasks, and this sandbox will be deleted.
+        if local := self._local_packages():
+            self._uv("pip", "uninstall", "--quiet", "--python", shared, *local)
+        (shared / _LOCAL).write_text(json.dumps(list(local.values())))
+        # uv does not fsync, so a power failure could leave a ready environment with empty files.
+        ctypes.CDLL(None).syncfs(os.open(shared, os.O_RDONLY))
+        (shared / _READY).symlink_to((shared / "bin/python").resolve())
+        _say(f"built the environment in {time.monotonic() - began_s:.1f} s")
+
+    def _local_packages(self) -> dict[str, list[str]]:
+        """Return uv's arguments for each package that came from the sandbox's folders, by name."""
+        found = {}
+        for record in layers.site_packages(self._shared).glob("*.dist-info/direct_url.json"):
+            origin = json.loads(record.read_bytes())
+            path = Path(unquote(origin["url"].removeprefix("file://"))).resolve()
+            if "dir_info" in origin and path.is_relative_to(self._root):
+                option = ["-e"] if origin["dir_info"].get("editable") else []
+                name = record.parent.name.partition("-")[0]
+                found[name] = [*option, f"./{path.relative_to(self._root)}"]
+        return found
+
+    def _install(self, own: Path, local: list[list[str]]) -> None:
+        words = ["pip", "install", "--quiet", "--python", str(own), "--no-deps"]
+        words += (word for each in local for word in each)
+        options = "" if self._file == LOCK else "\n".join(keys.index_options(Path(self._file)))
+        words += ("-r", "-") if options else ()
+        try:
+            # The build backend is usually in uv's cache, so a task needs no package index.
+            self._uv(*words, "--offline", text=options, output=subprocess.DEVNULL)
+        except subprocess.CalledProcessError:
+            self._uv(*words, text=options)
+
+    def _uv(self, *words: str | Path, text: str = "", output: int = 2) -> None:
+        argv, env = [self._program, *words], self._variables
+        subprocess.run(argv, input=text.encode(), stdout=output, stderr=output, env=env, check=True)
+
+
+def _say(text: str) -> None:
+    sys.stderr.write(f"mesos-py: {text}\n")

@@ -1,0 +1,84 @@
+"""The options `--project` and `--output` of `mesos-py run`."""
+
+from __future__ import annotations
+
+import glob
+import os
+import posixpath
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from mesos_py.errors import InvalidValue
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def project_options(command: F) -> F:
+    """Add `--project` and `--output` to a command, which must call `resolved`."""
+    project = click.option(
+        "--project",
+        is_flag=True,
+        help="Send the current project, without what .gitignore names, and install the packages "
+        "of its uv.lock or requirements.txt.",
+    )
+    output = click.option(
+        "--output",
+        "outputs",
+        multiple=True,
+        metavar="PATH",
+        help="A file, folder or pattern that the command writes. It is kept for 30 days for "
+        "`mesos-py cp`, and without --detach is copied back at the end. Repeatable.",
+    )
+    return project(output(command))
+
+
+def resolved(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options that follow from --project and --output. Raises InvalidValue.
+
+    The new keys are `project_root` and `venv`. The `outputs` become relative to the sandbox.
+    """
+    found = _of_project(options) if options["project"] else {}
+    if given := options["outputs"]:
+        from mesos_py.model import output_paths
+
+        directory = found.get("chdir", options["chdir"]) or "."
+        if directory.startswith(("/", "~")):
+            reason = f"must be in the sandbox, but --chdir is {directory!r}"
+            raise InvalidValue("--output", given[0], reason)
+        top = glob.escape(directory)
+        paths = [each and posixpath.normpath(posixpath.join(top, each)) for each in given]
+        found["outputs"] = output_paths.parse("--output", paths)
+    return found
+
+
+def _of_project(options: Mapping[str, Any]) -> dict[str, Any]:
+    from mesos_py.model.project_files import NO_DEPENDENCIES
+    from mesos_py.uploads import projects
+
+    here = Path.cwd()
+    root, notes = projects.find_root(here), []
+    venv = projects.check("--project", root, installs=not options["image"])
+    uploads = tuple(_in_place(root, each) for each in options["uploads"])
+    found: dict[str, Any] = {"project_root": root, "venv": venv, "uploads": uploads}
+    if root != here:
+        notes.append(f"the project is {str(root)!r}")
+        if options["chdir"] is None:
+            found["chdir"] = here.relative_to(root).as_posix()
+    if not venv:
+        in_image = "with --image, the project's packages must be in the image"
+        notes.append(in_image if options["image"] else NO_DEPENDENCIES)
+    for text in () if options.get("quiet") else notes:
+        click.echo(f"mesos-py: note: {text}", err=True)
+    return found
+
+
+def _in_place(root: Path, given: str) -> str:
+    """Rewrite an --upload from inside the project, so that it keeps its path in the project."""
+    # Unlike Path.resolve, this keeps the name of a link.
+    path = Path(os.path.abspath(given))  # noqa: PTH100
+    if not given or "/./" in f"{given}/" or not path.is_relative_to(root):
+        return given
+    return f"{root}/./{path.relative_to(root).as_posix()}"
