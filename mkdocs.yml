@@ -63,6 +63,7 @@ nav:
           - guides/services.md
           - guides/training.md
       - Files, images and hardware:
+          - guides/projects.md
           - guides/files.md
           - guides/secrets.md
           - guides/images.md
@@ -137,6 +138,7 @@ nav:
           - reference/tasks/sandboxes.md
           - reference/tasks/environment.md
           - reference/tasks/uploads.md
+          - reference/tasks/projects.md
           - reference/tasks/fetcher.md
           - reference/tasks/secrets.md
           - reference/tasks/images.md
