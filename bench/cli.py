@@ -29,6 +29,7 @@ BENCHES: Final = {
     "master_cpu": "bench.master_cpu",
     "history": "bench.history",
     "uploads": "bench.uploads",
+    "projects": "bench.projects",
     "relay": "bench.relay",
     "slurm": "bench.slurm",
     "isolation": "bench.isolation",
