@@ -52,7 +52,6 @@ from agent.core.tasks.executors import SubscriptionStatus
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
-from agent.sandboxes.outputs import Outputs
 from agent.templates.manager import Templates
 from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
@@ -96,7 +95,9 @@ class ShellEvents(Protocol):
 class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
 
-    outputs: Outputs
+    def declare_outputs(self, container_id: str, patterns: Sequence[str]) -> None: ...
+
+    def settle_outputs(self, parts: tuple[str, ...], now_wall_s: float) -> str: ...
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Release an exited container's sandbox. `parts` is empty for an unknown container."""
@@ -191,7 +192,7 @@ class Shell:
 
     def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
         if patterns := getattr(effect.spec.holders[0], "outputs", None):
-            self._sandboxes.outputs.declare(effect.spec.container_id, patterns)
+            self._sandboxes.declare_outputs(effect.spec.container_id, patterns)
         launch(effect.spec)
 
     def close(self) -> None:
@@ -349,7 +350,7 @@ class Shell:
             self._read_devices()
         sandbox = self._sandbox_of(container_id)
         now = self._now()
-        if sandbox and (warning := self._sandboxes.outputs.settle(sandbox, now.wall_s)):
+        if sandbox and (warning := self._sandboxes.settle_outputs(sandbox, now.wall_s)):
             exit = exit._replace(outputs_warning=warning)
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -50,7 +50,6 @@ class SandboxManager:
         self._collector = collector.Collector(
             str(work_dir), limits.collector, self.is_live, self.removals, metrics
         )
-        self.outputs = self._collector.outputs
         self._work_dir, self._interval_s = work_dir, limits.collector.interval_s
         self._venvs = VenvCache(
             work_dir, limits.venv_cache_bytes, self._with_venvs, self._collector.deletions
@@ -77,6 +76,12 @@ class SandboxManager:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self.temp_dirs.close(in_use=bool(self._live))
         await asyncio.to_thread(self._collector.deletions.wait, collector.PATIENCE_S)
+
+    def declare_outputs(self, container_id: str, patterns: Sequence[str]) -> None:
+        self._collector.outputs.declare(container_id, patterns)
+
+    def settle_outputs(self, parts: tuple[str, ...], now_wall_s: float) -> str:
+        return self._collector.outputs.settle(parts, now_wall_s)
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Handle the exit of the container with sandbox `parts`, which is () if it is unknown."""

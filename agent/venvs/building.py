@@ -26,7 +26,7 @@ _LOCAL: Final = "local-packages.json"
 _MB_PER_DOWNLOAD: Final = 32
 
 
-def main(program: str, cache: Path, container_id: str, snapshot: str) -> int:
+def main(program: str, cache: Path, container_id: str, snapshot: str = "") -> int:
     """Create `.venv`, and return the exit code. `program` is uv's path."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     root = Path.cwd()

@@ -46,13 +46,14 @@ def with_step(spec: ContainerSpec, work_dir: str, user: User) -> ContainerSpec:
     if user.switch is not None:
         os.chown(cache, user.uid, user.gid)
     argv = [sys.executable, *_OPTIONS, _PROGRAM, str(Path(__file__).parents[2])]
-    argv += uv.find_uv_bin(), str(cache), spec.container_id, _snapshot(spec.command)
+    argv += uv.find_uv_bin(), str(cache), spec.container_id
     [given] = spec.holders
     assert isinstance(given, pb.TaskInfo)
     if given.container.HasField("tty_info"):
-        # A supervisor cannot pass on a terminal.
+        # A supervisor cannot pass on a terminal. Give no digest, since the user may edit files now.
         words = ["sh", "-c", f'{shlex.join(argv)} && exec "$@"', "sh", spec.executable]
         return replace(spec, executable="/bin/sh", argv=words + spec.argv[1:])
+    argv.append(_snapshot(spec.command))
     task = pb.TaskInfo()
     task.setup.add(name=VENV, command=pb.CommandInfo(shell=False, value=argv[0], arguments=argv))
     task.MergeFrom(given)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesos_py.errors import InvalidValue
+from mesos_py.model.sandbox_archive import OUTPUTS
 
 # As with scp, a slash before the first colon makes a path local.
 _REMOTE: Final = re.compile(r"([^/]+?)(?<!\\):(.*)", re.DOTALL)
@@ -21,8 +22,11 @@ class Source(NamedTuple):
     task: str
     path: str
     name: str
-    # Whether no path was given, which selects the declared outputs and the logs.
-    is_outputs: bool = False
+
+    @property
+    def is_outputs(self) -> bool:
+        """Whether no path was given, which selects the declared outputs and the logs."""
+        return self.path == OUTPUTS
 
 
 def parse_source(source: str, dest: str) -> Source:
@@ -36,8 +40,8 @@ def parse_source(source: str, dest: str) -> Source:
     if not dest:
         raise InvalidValue("DEST", dest, "must not be empty")
     if not (match := _SOURCE.fullmatch(source)):
-        if source and not re.match(r"[.]*(/|$)", source):
-            return Source(source.replace("\\:", ":"), "", "", is_outputs=True)
+        if dest != "-" and not (re.match(r"[.]*(/|$)", source) or os.path.isfile(source)):  # noqa: PTH113
+            return Source(source.replace("\\:", ":"), OUTPUTS, "")
         raise InvalidValue("TASK:PATH", source, "must name a task and a path, such as train:out")
     task, path = match.groups()
     parts = [part for part in path.split("/") if part]

@@ -12,6 +12,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.copying.copier import Copier, Origin
 from mesos_py.cli.copying.operands import Source
 from mesos_py.errors import MesosPyError
+from mesos_py.model.sandbox_archive import OUTPUTS
 from mesos_py.operator import OperatorClient
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ def copy_back(job: Job, settings: Settings, framework_id: str) -> Exit:
 
 
 def _copy(job: Job, settings: Settings, origins: dict[int, Origin]) -> tuple[Exit, str]:
-    spec, source = job.spec, Source("", "", "", is_outputs=True)
+    spec, source = job.spec, Source("", OUTPUTS, "")
     dest = Path(f"outputs-{spec.ids}" if spec.instances > 1 else settings.files.project or ".")
     with OperatorClient(settings.master) as client:
         copier = Copier(client, settings.program, quiet=settings.quiet)

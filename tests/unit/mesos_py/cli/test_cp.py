@@ -5,9 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from mesos_py.cli.copying import sweeps
+from mesos_py.cli.copying.copier import selected
 from mesos_py.cli.copying.operands import parse_source
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.model.sandbox_archive import PREFIX, Kind, Record
+from mesos_py.v1.types_pb2 import Task
 from tests.unit.mesos_py.cli import fake_master as fake
 
 pytestmark = pytest.mark.long
@@ -142,3 +145,27 @@ def test_failed_stream_is_reported_and_not_resumed(cp, master, error, message):
     ended = cp(file(), "old")
     assert (ended.code, len(master.reads), contents()) == (1, 1, {"old": "old"})
     assert message in ended.err
+
+
+def test_copy_back_drops_whatever_the_agent_sends_beside_the_outputs():
+    wanted = folder(b"out", *file(b"f"))
+    hostile = [*folder(b".git", *folder(b"out", *file(b"f"))), Record(Kind.LINK, b"runs", b".")]
+    records = folder(b"", *file(b"stdout"), *hostile, *wanted)
+    assert list(selected(iter(records), ["out", "*/out"])) == folder(b"", *wanted)
+
+
+def test_sweep_takes_each_index_from_its_last_useful_task_in_the_latest_run():
+    ends = {"1.2.a": "FINISHED", "2.0.a": "FAILED", "2.0.b": "FINISHED", "2.0.c": "KILLED"}
+    ends |= {"2.1.a": "FINISHED", "2.1.b": "RUNNING"}
+    tasks = [
+        Task(task_id={"value": f"j.01234567.{name}"}, state=f"TASK_{state}", launched_time=at)
+        for at, (name, state) in enumerate(ends.items())
+    ]
+    assert sweeps.latest(reversed(tasks)) == {0: tasks[2], 1: tasks[5]}
+
+
+@pytest.mark.parametrize("path", ["", ".", "/tmp/x", "../x", "a/**/b", "out-$N", "a\\b", "a" * 256])
+def test_output_that_could_never_match_is_refused(cli, path):
+    ended = cli("run", "--output", path, "true")
+    assert ended.code == 2
+    assert "--output" in ended.err

@@ -1,6 +1,7 @@
 """Which notifications the job scheduler queues, in virtual time."""
 
 import json
+from functools import partial
 
 import pytest
 
@@ -275,3 +276,20 @@ def test_invalid_notify_is_refused(world, notify, message):
 )
 def test_text_loses_its_markup(text, expected):
     assert plain(text) == expected
+
+
+def test_outputs_at_risk_are_reported_once_without_notify_and_outlive_the_job(world):
+    number = world.submit("run_s=20", instances=2, outputs=["out"], delete_after="1m")
+    world.run_for(5)
+    core = world.shell.core
+    [job] = core.state.jobs.values()
+    warn = partial(notifications.on_outputs_at_risk, core.state, job, reason="too large")
+    world.shell.run("GET", lambda: [warn(each) for each in job.attempts.values()])
+    world.run_for(120)
+    world.fail_over()
+    world.run_for(5)
+
+    assert world.happened() == ["may lose its outputs early"]
+    assert not world.shell.core.state.jobs
+    [row] = world.shell.peek("/submissions")["submissions"]
+    assert row["warning"].endswith(f"too large. Fetch them with: mesos-py cp {number} DEST")
