@@ -25,7 +25,8 @@ from mesos_py.errors import Unavailable
 from mesos_py.model.streams import MAX_RELAY_REPLY_BYTES, RELAY_READY
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
-from mesos_py.streams.sockets import dial, keep_alive, reason_of
+from mesos_py.streams.keepalive import keep_alive
+from mesos_py.streams.sockets import dial, reason_of
 from mesos_py.v1.transfer_pb2 import RelayRequest, RelayTicket
 
 TICKET_S: Final = 30.0

@@ -17,9 +17,9 @@ from typing import Any, Final
 from mesos_py.errors import MesosPyError
 from mesos_py.futures import wire
 from mesos_py.futures.wire import Frame, Kind
+from mesos_py.streams.keepalive import keep_alive
 from mesos_py.streams.racing import first_of
 from mesos_py.streams.relay import Detour
-from mesos_py.streams.sockets import keep_alive
 
 _CONNECT_S: Final = 10.0
 _RETRY_S: Final = 0.5

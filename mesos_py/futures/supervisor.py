@@ -28,7 +28,7 @@ from mesos_py.base.syscalls import memfd_create
 from mesos_py.futures import wire
 from mesos_py.futures.wire import Frame, Kind
 from mesos_py.pools.exit_status import describe_exit, memory_hint
-from mesos_py.streams.sockets import keep_alive
+from mesos_py.streams.keepalive import keep_alive
 
 _CLIENT_WAIT_S: Final = 30.0
 # If a batch runs for longer than this, its unstarted calls are handed back to the client.

@@ -26,7 +26,7 @@ from mesos_py.http.server import Routes, empty
 from mesos_py.model.streams import MAX_MESSAGE_BYTES, PORT_PATH, TERMINAL_PATH
 from mesos_py.security.authorization.actions import Action
 from mesos_py.streams import tunnel
-from mesos_py.streams.sockets import keep_alive
+from mesos_py.streams.keepalive import keep_alive
 
 # The most streams of each kind to the tasks of one Unix user.
 LIMITS: Final = {TERMINAL_PATH: 32, PORT_PATH: 512}
