@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import random
+import sys
 
 from agent.api.http.flags import executor_ip
 from agent.checkpoint import clones
@@ -81,6 +82,7 @@ def core_settings(
             flags.fetcher_limits(), work_dir, switch_user=flags.switch_user
         ),
         python_path=python_path(),
+        python=sys.executable,
         devices=base.devices.settings,
     )
 

@@ -78,6 +78,8 @@ class Settings:
     # Command line and PYTHONPATH of the default executor. Empty if it is unavailable.
     default_executor: tuple[str, ...] = ()
     python_path: str = ""
+    # The agent's interpreter (MESOS_PY_AGENT_PYTHON), or "".
+    python: str = ""
     devices: DeviceSettings = field(default_factory=DeviceSettings)
 
 

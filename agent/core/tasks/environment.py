@@ -60,6 +60,7 @@ def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dic
         **common(state, executor),
         **port_variables(task.resources),
         **amount_variables(task.resources),
+        **({"MESOS_PY_AGENT_PYTHON": state.settings.python} if state.settings.python else {}),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_ALLOCATION_ROLE": role_of(task, executor.framework),
     }

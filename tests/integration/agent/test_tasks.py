@@ -66,6 +66,7 @@ async def test_task_reports_its_exit_code_and_writes_output_to_the_sandbox(maste
     assert f"MESOS_SANDBOX={agent.sandbox('t')}" in lines
     assert {line.partition("=")[0] for line in lines[1:]} == {
         *("HOME", "USER", "LOGNAME", "TMPDIR", "MESOS_TASK_CPUS", "MESOS_TASK_MEM"),
+        "MESOS_PY_AGENT_PYTHON",
         *("PATH", "PWD", "MESOS_FRAMEWORK_ID", "MESOS_EXECUTOR_ID", "MESOS_TASK_ID"),
         *("MESOS_AGENT_ID", "MESOS_SLAVE_ID", "MESOS_DIRECTORY", "MESOS_SANDBOX"),
         *("MESOS_ALLOCATION_ROLE", "MESOS_CONTAINER_ID", "MESOS_PY_FILES_URL"),
