@@ -1,6 +1,6 @@
 """Run Python functions on the cluster through `concurrent.futures` or joblib.
 
-Exports are imported lazily, so that workers start without loading gRPC.
+Exports are imported lazily, so that the errors can be imported without gRPC or cloudpickle.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from mesos_py.futures.errors import (
         BrokenClusterExecutor,
+        CallCancelled,
         CallCrashed,
         CallFailed,
         NoWorker,
@@ -35,6 +36,7 @@ def __getattr__(name: str) -> Any:
 
 __all__ = [
     "BrokenClusterExecutor",
+    "CallCancelled",
     "CallCrashed",
     "CallFailed",
     "ClusterExecutor",

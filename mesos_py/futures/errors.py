@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from concurrent.futures import BrokenExecutor
+from concurrent.futures import CancelledError
+from concurrent.futures.process import BrokenProcessPool
 
 from mesos_py.errors import MesosPyError
 
@@ -11,7 +12,11 @@ class CallFailed(MesosPyError):
     """A call did not complete. The message gives the cause."""
 
 
-class CallCrashed(CallFailed):
+class CallCancelled(CallFailed, CancelledError):
+    """`ClusterExecutor.cancel` stopped the call after it had started."""
+
+
+class CallCrashed(CallFailed, BrokenProcessPool):
     """The process that ran the call exited, was killed or ran out of memory."""
 
 
@@ -19,7 +24,7 @@ class TimeLimitExceeded(CallFailed):
     """The call was killed at its `time_limit`."""
 
 
-class WorkerLost(CallFailed):
+class WorkerLost(CallFailed, BrokenProcessPool):
     """The call's worker was preempted or lost, and the call cannot be retried."""
 
 
@@ -27,8 +32,8 @@ class NoWorker(CallFailed):
     """No agent could have run a worker for the call within `agent_timeout`."""
 
 
-class BrokenClusterExecutor(CallFailed, BrokenExecutor):
-    """Workers cannot start, their initializer failed, or the executor was terminated."""
+class BrokenClusterExecutor(CallFailed, BrokenProcessPool):
+    """Workers cannot start, their initializer keeps failing, or the executor was terminated."""
 
 
 class RemoteTraceback(Exception):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import itertools
 import os
-import sys
 import time
 import weakref
 from collections import deque
@@ -18,7 +17,7 @@ from mesos_py.builders.containers import docker_container
 from mesos_py.builders.tasks import command_info
 from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
-from mesos_py.futures import pickling
+from mesos_py.futures import payloads, pickling, worker_code
 from mesos_py.futures.core.pool import MAX_WORKERS
 from mesos_py.futures.future import CallFuture
 from mesos_py.futures.runner import run_chunk
@@ -68,6 +67,7 @@ class ClusterExecutor(Executor):
         preemptible: bool | None = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
+        max_tasks_per_child: int | None = None,
         idle_timeout: Duration = 10,
         agent_timeout: Duration = 60,
         name: str = "futures",
@@ -75,7 +75,7 @@ class ClusterExecutor(Executor):
         user: str | None = None,
         image: str | None = None,
         mounts: Sequence[str] = (),
-        python: str | os.PathLike[str] | None = None,
+        python: str | os.PathLike[str] | Sequence[str] | None = None,
         env: Mapping[str, str] | None = None,
         uris: Sequence[str] = (),
         upload: Sequence[str | os.PathLike[str]] | os.PathLike[str] = (),
@@ -99,15 +99,17 @@ class ClusterExecutor(Executor):
                 share. Pass False for long calls. Defaults to the value of `rerun`.
             initializer: A function that each worker process runs before its first call.
             initargs: The arguments of `initializer`.
+            max_tasks_per_child: The number of calls after which a worker restarts its process.
             idle_timeout: How long a worker may be idle before it exits.
             agent_timeout: How long calls wait while no agent could run a worker even if it were
                 idle. Waiting for a busy cluster has no limit.
             name: Name of the executor's frameworks.
             role: Role to request resources for. Defaults to the identity's, or else `*`.
             user: Unix user of the workers. Defaults to the identity's, or the current user.
-            image: Container image of the workers, which must have mesos-py and cloudpickle.
+            image: Container image of the workers, which must have the client's Python version.
             mounts: Paths of the agent to mount in the image, as `SOURCE:TARGET[:ro]`.
-            python: The workers' interpreter. Defaults to the client's, or an image's `python3`.
+            python: The workers' interpreter, as a path, a command such as "uv run python", or a
+                list of words. Defaults to a compatible one on the agent, or an image's `python3`.
             env: Environment variables of the workers.
             uris: Files to fetch into each worker's directory, from which it imports modules.
             upload: Local files and folders to snapshot now and copy into that directory.
@@ -135,6 +137,9 @@ class ClusterExecutor(Executor):
             container = docker_container(fields.name("image", image), volumes=as_list(mounts))
         elif mounts:
             raise InvalidValue("mounts", mounts, "requires image")
+        python = python or ("python3" if image else None)
+        if max_tasks_per_child is not None:
+            max_tasks_per_child = positive("max_tasks_per_child", max_tasks_per_child)
         if preemptible is None:
             preemptible = self._options.rerun
         identity = identity or Identity.from_environment()
@@ -151,11 +156,12 @@ class ClusterExecutor(Executor):
             preemptible=fields.boolean("preemptible", preemptible),
             idle_timeout_s=seconds("idle_timeout", idle_timeout),
             agent_timeout_s=seconds("agent_timeout", agent_timeout),
-            python=os.fspath(python or ("python3" if image else sys.executable)),
+            max_tasks_per_child=max_tasks_per_child,
+            python=worker_code.python_command(python) if python else [],
             env=variables({} if env is None else env),
             uris=as_list(uris),
             container=container,
-            initializer=pickling.dump(initializer) + pickling.dump((initargs, {})),
+            initializer=pickling.dump((initializer, initargs)),
         )
         # Reject a bad variable or URI now, instead of at the first launch.
         command_info(settings.argv, env=settings.env, uris=settings.uris)
@@ -203,7 +209,21 @@ class ClusterExecutor(Executor):
             RuntimeError: The executor was shut down.
             BrokenClusterExecutor: Workers of this size cannot run.
         """
-        return self._submit(_key_of(fn), lambda: pickling.dump(fn), args, kwargs)
+        parts = (*args, *kwargs.values())
+        return self._submit(fn, lambda: payloads.dump(fn), args, kwargs, parts)
+
+    def cancel(self, future: Future[Any]) -> None:
+        """Cancel one call, even if it is running. Does not wait.
+
+        A waiting call is cancelled as by `future.cancel()`. A running call's process group is
+        killed, and its future gets `CallCancelled`. A call that ends first keeps its outcome.
+
+        Raises:
+            InvalidValue: The future does not come from a `ClusterExecutor`.
+        """
+        if not isinstance(future, CallFuture):
+            raise InvalidValue("future", future, "must come from ClusterExecutor.submit")
+        future.stop()
 
     def map(
         self,
@@ -247,6 +267,10 @@ class ClusterExecutor(Executor):
         """Shut down now. Cancels waiting calls, and fails running ones."""
         self._session.terminate()
 
+    def kill_workers(self) -> None:
+        """Do the same as `terminate_workers`, which already kills running calls with SIGKILL."""
+        self.terminate_workers()
+
     def __exit__(self, *exc_info: Any) -> None:
         if isinstance(exc_info[1], KeyboardInterrupt):
             self.terminate_workers()
@@ -258,30 +282,28 @@ class ClusterExecutor(Executor):
 
     def _submit(
         self,
-        key: Hashable,
-        function: Callable[[], list[bytes]],
+        fn: object,
+        pickled: Callable[[], payloads.Payload],
         args: tuple[Any, ...],
         kwargs: Mapping[str, Any],
+        parts: Iterable[object] = (),
     ) -> CallFuture:
         self._session.require_open()
         try:
-            chunks = function() + pickling.dump((args, kwargs))
+            payload = pickled() + payloads.dump((args, kwargs), parts)
         except Exception as error:
             error.add_note("The call's function or one of its arguments cannot be pickled.")
             future = CallFuture()
             future.fail(error)
             return future
-        if sum(map(len, chunks)) < 4096:
-            # Send a small call as one frame. Larger calls stay in chunks, so that the calls of a
-            # map can share the pickled function.
-            chunks = [b"".join(chunks)]
+        key = _key_of(fn)
         self._session.modules.update(key if isinstance(key, CodeType) else None)
-        return self._session.submit(key, chunks, self._options)
+        return self._session.submit(key, payload, self._options)
 
     def _submit_chunks(
         self, fn: Callable[..., Any], items: Iterator[Any], chunksize: int, label: str
     ) -> Generator[CallFuture]:
-        function = functools.cache(lambda: pickling.dump(functools.partial(run_chunk, fn)))
+        function = functools.cache(lambda: payloads.dump(functools.partial(run_chunk, fn)))
         bar = None
         if label:
             from mesos_py.futures.progress import MapProgress
@@ -289,7 +311,7 @@ class ClusterExecutor(Executor):
             bar = MapProgress(label)
         try:
             while chunk := list(itertools.islice(items, chunksize)):
-                future = self._submit(_key_of(fn), function, (chunk,), {})
+                future = self._submit(fn, function, (chunk,), {}, chunk[0])
                 if bar is not None:
                     bar.add(future, len(chunk))
                 yield future
@@ -305,7 +327,11 @@ def _results(
         while futures:
             futures[0].result(None if deadline_s is None else deadline_s - time.monotonic())
             futures.extend(itertools.islice(more, 1))
-            yield from futures.popleft().result()
+            # Keep no reference to a result that has been yielded.
+            results = futures.popleft().result()
+            results.reverse()
+            while results:
+                yield results.pop()
     finally:
         more.close()
         while futures:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import linecache
-import pickle
 import re
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -34,6 +33,11 @@ class CallFuture(Future[Any]):
                 self.set_running_or_notify_cancel()
         self._on_cancel()
         return True
+
+    def stop(self) -> None:
+        """Cancel the call, even if it is running."""
+        if not self.cancel() and not self.done():
+            self._on_cancel()
 
     def abandon(self) -> None:
         """Cancel the call now, or else as soon as its worker hands it back unstarted."""
@@ -76,7 +80,7 @@ def load_exception(chunks: list[bytes], where: str) -> BaseException:
     data, text = pickling.load(chunks)
     error: BaseException
     try:
-        error = pickle.loads(data)
+        error = pickling.load([data])
     except BaseException:
         last_line = text.rpartition("\n")[2]
         error = CallFailed(f"{where} raised an exception that the client cannot load: {last_line}")

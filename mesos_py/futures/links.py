@@ -6,6 +6,7 @@ import asyncio
 import codecs
 import contextlib
 import hmac
+import mmap
 import os
 import secrets
 import ssl
@@ -210,7 +211,7 @@ class Link:
     async def _read(self, reader: asyncio.StreamReader) -> None:
         decoders = {kind: codecs.getincrementaldecoder("utf-8")("replace") for kind in _STREAMS}
         # Buffer each kind of message separately, because an error can interrupt a partial result.
-        chunks: dict[int, list[bytes]] = {}
+        chunks: dict[int, list[Any]] = {}
         while True:
             frame = await wire.read_frame(reader)
             if frame.kind in _STREAMS:
@@ -220,7 +221,8 @@ class Link:
                     stream.write(decoders[frame.kind].decode(frame.data))
                     stream.flush()
                 continue
-            chunks.setdefault(frame.kind, []).append(frame.data)
+            parts = chunks.setdefault(frame.kind, [])
+            parts.append(_mapped(frame.data) if frame.more and len(parts) > 8 else frame.data)
             if not frame.more:
                 if not self._replies:
                     self._loop.call_soon(self._deliver)
@@ -231,3 +233,13 @@ class Link:
     def _deliver(self) -> None:
         replies, self._replies = self._replies, []
         self._received(replies)
+
+
+def _mapped(data: bytes) -> mmap.mmap:
+    """Copy a chunk into memory that returns to the OS as soon as the chunk has been unpickled.
+
+    malloc would keep the freed chunks, and a large result would need twice its size.
+    """
+    memory = mmap.mmap(-1, len(data), access=mmap.ACCESS_COPY)
+    memory.write(data)
+    return memory

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import dis
 import functools
+import hashlib
 import io
 import os
 import pickle
@@ -11,13 +13,21 @@ import sys
 import traceback
 import weakref
 from collections import ChainMap
-from collections.abc import Callable, Iterator
-from types import CodeType, FunctionType
-from typing import IO, Any, ClassVar
+from collections.abc import Callable, Iterable, Iterator
+from types import CodeType, FunctionType, ModuleType
+from typing import IO, Any, ClassVar, Final
 
 import cloudpickle
 
-from mesos_py.futures.wire import CHUNK_BYTES
+from mesos_py.futures.wire import CHUNK_BYTES, WORKER_PACKAGE
+
+# The client and its workers have different names for the modules that pickles refer to.
+_LOCAL_NAMES: Final = {
+    f"{package}.futures.{module}": f"{__package__}.{module}"
+    for package in ("mesos_py", WORKER_PACKAGE)
+    for module in ("pickling", "runner")
+}
+_SCALARS: Final = (int, float, str, bytes, bool, type(None))
 
 # A random key identifies each of the script's `lru_cache` functions across processes.
 _cache_keys: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
@@ -28,6 +38,8 @@ _sent: dict[Any, bytes] = {}
 # A worker's copies of those definitions.
 _received: weakref.WeakKeyDictionary[Any, bytes] = weakref.WeakKeyDictionary()
 _definitions: weakref.WeakValueDictionary[bytes, Any] = weakref.WeakValueDictionary()
+# The script's globals that have been sent together with a function that assigns a global.
+_stateful: set[str] = set()
 
 
 class ChunkWriter:
@@ -41,10 +53,20 @@ class ChunkWriter:
         # Flatten the buffer to bytes, because the pickler passes large arrays as multi-dimensional
         # buffers.
         view = pickle.PickleBuffer(data).raw()
+        # Give a large buffer its own chunks, which are then the same in every call that has it.
+        if is_large := len(view) >= CHUNK_BYTES // 2:
+            self.end_chunk()
         while len(view) > (room := CHUNK_BYTES - len(self.rest)):
             self._emit(self.rest + view[:room])
             self.rest, view = b"", view[room:]
         self.rest += view
+        if is_large:
+            self.end_chunk()
+
+    def end_chunk(self) -> None:
+        if self.rest:
+            self._emit(self.rest)
+            self.rest = b""
 
 
 class _ChunkReader(io.RawIOBase):
@@ -65,6 +87,13 @@ class _ChunkReader(io.RawIOBase):
 def open_chunks(chunks: Iterator[bytes]) -> IO[bytes]:
     """Return a file that reads the chunks as they are needed."""
     return io.BufferedReader(_ChunkReader(chunks))
+
+
+class Unpickler(pickle.Unpickler):
+    """An unpickler for values that the client and a worker send each other."""
+
+    def find_class(self, module: str, name: str) -> Any:
+        return super().find_class(_LOCAL_NAMES.get(module, module), name)
 
 
 def main_globals() -> dict[str, Any]:
@@ -125,16 +154,50 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 class _CallPickler(_Pickler):
     """Pickles the script's definitions with keys, by which results can refer to them."""
 
+    def __init__(self, writer: ChunkWriter) -> None:
+        super().__init__(writer)
+        # Make all unpickled functions share the worker's `__main__` globals, so that calls see the
+        # variables that the initializer set.
+        self.globals_ref[id(main_globals())] = _MainGlobals()
+        self.sent_globals: dict[str, Any] = {}
+        self.assigns_globals = False
+        self.sent_definitions: dict[str, bytes] = {}
+
     def reducer_override(self, obj: Any) -> Any:
         reduced = super().reducer_override(obj)
         # cloudpickle reduces a class or function that it sends by value to six items.
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced
+        if isinstance(obj, FunctionType) and obj.__globals__ is main_globals():
+            self.sent_globals |= reduced[2][1]["__globals__"]
+            self.assigns_globals |= _assigns_globals(obj.__code__)
         if not isinstance(obj, type) and main_globals().get(obj.__qualname__) is not obj:
             return reduced
         key = _sent.setdefault(obj, os.urandom(16))
         _definitions[key] = obj
+        if main_globals().get(obj.__qualname__) is obj:
+            self.sent_definitions[f"def {obj.__qualname__}"] = key
         return _load_definition, (key, *reduced[:2]), *reduced[2:]
+
+    def state_digests(self) -> dict[str, bytes]:
+        """Return digests by which a worker can tell whether to keep the globals that calls set.
+
+        Definitions are included, because a notebook may redefine the function that set a global.
+        """
+        if self.assigns_globals:
+            code = (FunctionType, ModuleType, type)
+            data = [name for name, each in self.sent_globals.items() if not isinstance(each, code)]
+            _stateful.update(data, self.sent_definitions)
+        if not _stateful:
+            return {}
+        digests = {k: _digest(v) for k, v in self.sent_globals.items() if k in _stateful}
+        return digests | {k: v for k, v in self.sent_definitions.items() if k in _stateful}
+
+
+def _assigns_globals(code: CodeType) -> bool:
+    return dis.opmap["STORE_GLOBAL"] in code.co_code[::2] or any(
+        _assigns_globals(each) for each in code.co_consts if isinstance(each, CodeType)
+    )
 
 
 class ResultPickler(_Pickler):
@@ -170,19 +233,49 @@ def dump(value: object) -> list[bytes]:
     """Pickle a value for a worker."""
     chunks: list[bytes] = []
     writer = ChunkWriter(chunks.append)
-    pickler = _CallPickler(writer)
-    # Make all unpickled functions share the worker's `__main__` globals, so that calls see the
-    # variables that the initializer set.
-    pickler.globals_ref[id(main_globals())] = _MainGlobals()
-    pickler.dump(value)
+    _CallPickler(writer).dump(value)
     return [*chunks, writer.rest]
 
 
-def load(chunks: list[bytes]) -> Any:
-    """Unpickle a value. If there are several chunks, free each chunk once it has been read."""
+def dump_for_call(value: object, parts: Iterable[object], emit: Callable[[bytes], object]) -> None:
+    """Pickle a call's function or arguments for `load_for_call`, and pass the chunks to `emit`.
+
+    The output is a series of pickles with one memo: a list for each part, a tuple with the value,
+    and a dict of digests. `parts` are objects inside `value`. Pickling each part by itself makes
+    its chunks independent of the length of the other arguments.
+    """
+    writer = ChunkWriter(emit)
+    pickler = _CallPickler(writer)
+    for part in parts:
+        if type(part) not in _SCALARS:
+            pickler.dump([part])
+            writer.end_chunk()
+    pickler.dump((value,))
+    pickler.dump(pickler.state_digests())
+    writer.end_chunk()
+
+
+def _digest(value: object) -> bytes:
+    digest = hashlib.sha256()
+    writer = ChunkWriter(digest.update)
+    _CallPickler(writer).dump(value)
+    writer.end_chunk()
+    return digest.digest()
+
+
+def load_for_call(file: IO[bytes]) -> tuple[Any, dict[str, bytes]]:
+    """Return a value, and the digests of the globals in which calls may keep state."""
+    unpickler = Unpickler(file)
+    while type(item := unpickler.load()) is list:
+        pass
+    return item[0], unpickler.load()
+
+
+def load(chunks: list[Any]) -> Any:
+    """Unpickle a value from buffers. If there are several, free each one once it has been read."""
     if len(chunks) == 1:
-        return pickle.loads(chunks[0])
-    return pickle.load(open_chunks(chunks.pop(0) for _ in range(len(chunks))))
+        return Unpickler(io.BytesIO(chunks[0])).load()
+    return Unpickler(open_chunks(chunks.pop(0) for _ in range(len(chunks)))).load()
 
 
 def pack_exception(error: BaseException) -> tuple[bytes, str]:

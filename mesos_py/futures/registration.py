@@ -22,7 +22,7 @@ def register_joblib(executor: ClusterExecutor | None = None, **arguments: Any) -
         executor: The executor to use, which stays open. By default, the back end creates one
             with `n_jobs` workers.
         **arguments: Arguments for `ClusterExecutor`, or for the `options` of a given executor.
-            `parallel_config` accepts them too.
+            `parallel_config` and `Parallel` accept them too.
     """
     import joblib
 

@@ -5,24 +5,47 @@ from __future__ import annotations
 import contextlib
 import importlib
 import itertools
+import logging
 import os
-import pickle
 import socket
 import sys
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import FunctionType
-from typing import Any
+from typing import IO, Any
 
 from mesos_py.base import prctl
-from mesos_py.futures import pickling
+from mesos_py.futures import pickling, versions
 from mesos_py.futures.wire import HEADER, MODULES_DIRECTORY, Frame, Kind
 
 
 def run_chunk(function: Any, chunk: Iterable[tuple[Any, ...]]) -> list[Any]:
     """Apply `function` to several items of a `map` in one remote call."""
     return [function(*args) for args in chunk]
+
+
+def client_context() -> tuple[str | None, dict[str, int]]:
+    """Return the package of the client's main module, and the levels of the client's loggers."""
+    levels = {
+        each.name: each.level
+        for each in (logging.root, *logging.root.manager.loggerDict.copy().values())
+        # Skip subclasses, because a library must be the first to create its own kind of logger.
+        if (type(each) is logging.Logger or type(each) is logging.RootLogger)
+        and each.level
+        and each.hasHandlers()
+    }
+    return pickling.main_globals().get("__package__"), levels
+
+
+def _adopt_context(package: str | None, levels: dict[str, int]) -> None:
+    pickling.main_globals()["__package__"] = package
+    for name, level in levels.items():
+        logging.getLogger(name).setLevel(level)
+    if levels and logging.lastResort:
+        # Add no handler, because that would disable the user's own `logging.basicConfig`.
+        logging.lastResort.setLevel(logging.NOTSET)
+        logging.lastResort.setFormatter(logging.Formatter(logging.BASIC_FORMAT))
 
 
 class _Runner:
@@ -35,6 +58,8 @@ class _Runner:
         # The names of the script's globals that the initializer uses. Unpickling a later call must
         # not overwrite their values.
         self._initialized: list[str] = []
+        # The digests of the client's values of the globals in which calls may keep state.
+        self._digests: dict[str, bytes] = {}
 
     def serve(self) -> None:
         while True:
@@ -75,12 +100,14 @@ class _Runner:
 
     def _call(self, frame: Frame) -> object:
         shared, rest = pickling.main_globals(), self._rest(frame)
-        kept = {name: shared[name] for name in self._initialized if name in shared}
         try:
             file = pickling.open_chunks(itertools.chain([frame.data], rest))
-            function, (args, kwargs) = pickle.load(file), pickle.load(file)
+            if frame.kind == Kind.CALL:
+                function, args, kwargs = self._load_call(file)
+            else:
+                _adopt_context(*pickling.Unpickler(file).load())
+                function, args = pickling.Unpickler(file).load()
         finally:
-            shared.update(kept)
             for _ in rest:
                 pass
         if frame.kind == Kind.CALL:
@@ -92,7 +119,24 @@ class _Runner:
         if function is not None:
             function(*args)
         self._initialized = [k for k, v in shared.items() if k not in code or code[k] is not v]
-        return None
+        return versions.installed()
+
+    def _load_call(self, file: IO[bytes]) -> tuple[Any, Any, Any]:
+        """Unpickle a call, and restore the worker's own globals, which unpickling overwrites."""
+        shared = pickling.main_globals()
+        kept = {name: shared[name] for name in self._initialized if name in shared}
+        state = {name: shared[name] for name in self._digests if name in shared}
+        try:
+            function, digests = pickling.load_for_call(file)
+            (args, kwargs), more = pickling.load_for_call(file)
+            digests |= more
+            if any(self._digests.get(name, each) != each for name, each in digests.items()):
+                # The client has changed a global, from which any of the others may be derived.
+                state, self._digests = {}, {}
+            self._digests |= digests
+        finally:
+            shared.update(state | kept)
+        return function, args, kwargs
 
     def _reply(self, kind: Kind, call_id: int, value: object, start_s: float) -> None:
         for stream in (sys.stdout, sys.stderr):
@@ -116,10 +160,11 @@ class _Runner:
 def main() -> None:
     """Run calls for the worker's supervisor process.
 
-    There are three command-line arguments: the descriptor of the supervisor's socket, the
-    descriptor of a file in which to record the current call ID, and the host name.
+    There are four command-line arguments: the descriptor of the supervisor's socket, the
+    descriptor of a file in which to record the current call ID, the host name and the sandbox.
     """
     channel, marker, host = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
+    sandbox = Path(sys.argv[4])
     del sys.argv[1:]
     prctl.set_parent_death_signal()
     with contextlib.suppress(OSError):
@@ -128,8 +173,5 @@ def main() -> None:
     for descriptor in (channel, marker):
         os.set_inheritable(descriptor, False)
     sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    # Fall back to a /proc path, because the task's user may be unable to enter the sandbox's parent
-    # directories.
-    sandbox = Path.cwd() if os.access(Path.cwd(), os.R_OK) else Path(f"/proc/{os.getppid()}/cwd")
-    sys.path[:0] = [str(sandbox), str(sandbox / MODULES_DIRECTORY)]
+    sys.path[:0] = [str(sandbox / MODULES_DIRECTORY), str(sandbox)]
     _Runner(socket.socket(fileno=channel), marker, host).serve()

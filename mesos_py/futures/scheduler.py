@@ -9,11 +9,12 @@ import itertools
 import json
 import math
 import secrets
+import shlex
 import ssl
 import threading
 import time
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from mesos_py import (
@@ -30,13 +31,17 @@ from mesos_py import (
 )
 from mesos_py.constraints import can_run
 from mesos_py.errors import FrameworkRemoved
-from mesos_py.futures import errors, wire
+from mesos_py.futures import errors, payloads, pickling, wire, worker_code
+from mesos_py.futures.core.block_cache import BlockCache
 from mesos_py.futures.core.dispatcher import Call, Dispatcher, Loss
 from mesos_py.futures.core.pool import CallPool, failover_timeout_s, loss_of
 from mesos_py.futures.future import CallFuture, load_exception
 from mesos_py.futures.links import IoThread, Link, Reply
+from mesos_py.futures.payloads import Payload
+from mesos_py.futures.runner import client_context
 from mesos_py.futures.script_modules import ScriptModules
 from mesos_py.futures.settings import CallOptions, Settings
+from mesos_py.futures.versions import VersionCheck
 from mesos_py.futures.wire import Frame, Kind
 from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
@@ -66,7 +71,7 @@ _MAX_BATCHED_BYTES: Final = 64 * 1024
 
 class _Pending(NamedTuple):
     future: CallFuture
-    chunks: list[bytes]
+    payload: Payload
     time_limit_s: float
 
 
@@ -78,7 +83,8 @@ class _Worker:
     loopback: str | None
     port: int
     link: Link
-    bundles_sent: int = 0
+    cache: BlockCache
+    bundles: dict[str, list[bytes]] = field(default_factory=dict)
     memory_report: str = ""
     ready: bool = False
 
@@ -106,6 +112,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         settings: Settings,
         size: ExecutorSize,
         modules: ScriptModules,
+        versions: VersionCheck,
         crowded: Callable[[], bool],
         ended: Callable[[], None],
         *,
@@ -137,7 +144,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         )
         self._driver.set_filters(constraints=can_run(settings.container, size.gpu_request.model))
         self.blocked = self.closing = self.expired = self.stopped = False
-        self._settings, self._modules = settings, modules
+        self._settings, self._modules, self._versions = settings, modules, versions
         self._crowded, self._ended = crowded, ended
         self._dispatcher = Dispatcher()
         self._workers: dict[str, _Worker] = {}
@@ -150,6 +157,8 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._lock = threading.RLock()
         self._pending: dict[int, _Pending] = {}
         self._failure: tuple[str, BaseException | None] | None = None
+        # The latest error of the initializer, unless a worker has started since.
+        self._initializer_error: tuple[str, BaseException] | None = None
         self._answered = threading.Event()
         self._master_ip: str | None = None
         self._last_failed = self._pem = ""
@@ -168,9 +177,14 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._master_ip is None:
             self._driver.join()
 
-    def submit(self, function: Hashable, chunks: list[bytes], options: CallOptions) -> CallFuture:
+    def submit(self, function: Hashable, payload: Payload, options: CallOptions) -> CallFuture:
         """Queue a pickled call. Raises BrokenClusterExecutor."""
-        is_large = sum(map(len, chunks)) > _MAX_BATCHED_BYTES
+        size = payloads.size_of(payload)
+        is_large = size > _MAX_BATCHED_BYTES
+        if size < 4096:
+            # Send a small call as one frame. Larger calls stay in chunks, so that the calls of a
+            # map can share the pickled function.
+            payload = [b"".join(payloads.chunks_of(payload))]
         limit_s = options.time_limit if options.time_limit < math.inf else 0
         with self._lock:
             if self._failure is not None:
@@ -178,7 +192,7 @@ class CallScheduler(PoolScheduler[CallPool]):
             call = Call(next(self._ids), function, options.rerun, alone=is_large)
             future = CallFuture(functools.partial(self._cancelled, call.id))
             try:
-                self._pending[call.id] = _Pending(future, chunks, limit_s)
+                self._pending[call.id] = _Pending(future, payload, limit_s)
                 self._core.post(functools.partial(self._dispatcher.submit, call))
             except BaseException:
                 # Ctrl-C may have interrupted the queuing. Cancel the future, or a shutdown would
@@ -203,8 +217,11 @@ class CallScheduler(PoolScheduler[CallPool]):
 
     def _cancelled(self, call_id: int) -> None:
         def forget() -> None:
-            self._dispatcher.cancel(call_id)
-            self._pending.pop(call_id, None)
+            if (pending := self._pending.pop(call_id, None)) is None:
+                return
+            if worker := self._workers.get(self._dispatcher.cancel(call_id) or ""):
+                worker.link.send([Frame(Kind.CANCEL, call_id)])
+            pending.future.fail(errors.CallCancelled("the call was cancelled while it was running"))
 
         self._core.post(forget)
 
@@ -240,10 +257,14 @@ class CallScheduler(PoolScheduler[CallPool]):
         )
         (port,) = start.resources.plain.pick("ports", 1)
         loopback = next(filter(_is_loopback, (host, self._master_ip)), None)
-        worker = self._workers[name] = _Worker(name, host, loopback, port, link)
-        self._send(worker, list(wire.frames_of(Kind.INITIALIZE, 0, 0, settings.initializer)))
+        cache = BlockCache(self._pool.shape.mem_mb * 2**20)
+        worker = self._workers[name] = _Worker(name, host, loopback, port, link, cache)
+        link.send(wire.frames_of(Kind.CODE, 0, 0, worker_code.runner_code()))
+        initializer = pickling.dump(client_context()) + settings.initializer
+        self._send(worker, list(wire.frames_of(Kind.INITIALIZE, 0, 0, initializer)))
         own = {"host": host, "ip": loopback, "port": port, "pem": self._pem}
         own |= {"client_token": link.client_token, "worker_token": link.worker_token}
+        own["max_calls"] = settings.max_tasks_per_child
         return command_task(
             name,
             name,
@@ -251,7 +272,11 @@ class CallScheduler(PoolScheduler[CallPool]):
             settings.argv,
             resources=start.resources,
             env=settings.environment(self._pool.shape),
-            secret_env={wire.SETTINGS_VARIABLE: json.dumps(own)},
+            secret_env={
+                wire.SETTINGS_VARIABLE: json.dumps(own),
+                # The code is not confidential, but would clutter every view of the task.
+                worker_code.CODE_VARIABLE: worker_code.supervisor_code(),
+            },
             uris=settings.uris,
             container=settings.container,
             # Override the image's default user, which could not write to the sandbox.
@@ -321,11 +346,13 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._stopping:
             return None
         now_s = time.monotonic()
+        if differing := self._versions.take_imported():
+            log.warning("workers have other library versions", libraries="; ".join(differing))
         for name, call_ids in self._dispatcher.assign(self._claim, now_s).items():
             frames: list[Frame] = []
             for call_id in call_ids:
-                _, chunks, limit_s = self._pending[call_id]
-                frames += wire.frames_of(Kind.CALL, call_id, limit_s, chunks)
+                _, payload, limit_s = self._pending[call_id]
+                frames += payloads.frames_of(call_id, limit_s, payload, self._workers[name].cache)
             self._send(self._workers[name], frames)
         self._retire_workers(now_s)
         self._pool.request_slots(min(self._dispatcher.demand, self._settings.max_workers))
@@ -344,7 +371,9 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._pool.timed_out(now_s):
             waited = f"agent_timeout={self._settings.agent_timeout_s:g} s"
             for call in self._dispatcher.take_waiting():
-                self._fail(call, errors.NoWorker(f"{self._pool.obstacle()} ({waited})"))
+                error = errors.NoWorker(f"{self._pool.obstacle()} ({waited})")
+                error.__cause__ = self._initializer_error[1] if self._initializer_error else None
+                self._fail(call, error)
         if self.closing and not self._pending:
             self._retire_workers(now_s)
             self._stop_at_s = min(self._stop_at_s, now_s + _EXIT_S)
@@ -377,9 +406,11 @@ class CallScheduler(PoolScheduler[CallPool]):
             pending.future.fail(error)
 
     def _send(self, worker: _Worker, frames: list[Frame]) -> None:
-        for bundle in self._modules.bundles[worker.bundles_sent :]:
-            worker.link.send(wire.frames_of(Kind.MODULES, 0, 0, bundle))
-            worker.bundles_sent += 1
+        sent, worker.bundles = worker.bundles, self._modules.bundles
+        if sent is not worker.bundles:
+            for name, bundle in worker.bundles.items():
+                if sent.get(name) != bundle:
+                    worker.link.send(wire.frames_of(Kind.MODULES, 0, 0, bundle))
         worker.link.send(frames)
 
     def _on_replies(self, name: str, replies: list[Reply]) -> None:
@@ -390,9 +421,11 @@ class CallScheduler(PoolScheduler[CallPool]):
             if not frame.call_id:
                 self._on_initialized(worker, frame, chunks, now_s)
             elif frame.kind == Kind.RETURNED:
-                if self._dispatcher.returned(name, frame.call_id, now_s):
-                    self._pending[frame.call_id].future.release()
-            elif self._dispatcher.finished(name, frame.call_id, frame.seconds, now_s):
+                self._take_back(name, frame.call_id, now_s)
+            elif (
+                self._dispatcher.finished(name, frame.call_id, frame.seconds, now_s)
+                and frame.call_id in self._pending
+            ):
                 future = self._pending[frame.call_id].future
                 if frame.kind == Kind.RESULT:
                     future.load_result(chunks, worker.host)
@@ -400,20 +433,32 @@ class CallScheduler(PoolScheduler[CallPool]):
                     future.fail(self._error(worker, frame, chunks))
                 del self._pending[frame.call_id]
 
+    def _take_back(self, name: str, call_id: int, now_s: float) -> None:
+        if self._dispatcher.returned(name, call_id, now_s) and call_id in self._pending:
+            self._pending[call_id].future.release()
+
     def _on_initialized(
         self, worker: _Worker, frame: Frame, chunks: list[bytes], now_s: float
     ) -> None:
         if frame.kind != Kind.RESULT:
             error = self._error(worker, frame, chunks)
-            self._stop(f"the initializer failed in {worker}: {error!r}", error)
+            self._initializer_error = f"the initializer failed in {worker}: {error!r}", error
+            log.warning("the initializer failed", worker=str(worker), error=repr(error))
+            # A worker that was restarting its runner has calls, none of which has started.
+            for call_id in self._dispatcher.calls_of(worker.name):
+                self._take_back(worker.name, call_id, now_s)
+            self._dispatcher.drain(worker.name)
+            # The worker now exits with an error, and the pool replaces it.
+            worker.link.close()
         elif self._pool.joined(worker.name, now_s):
-            worker.ready = True
+            worker.ready, self._initializer_error = True, None
+            self._versions.add(worker.host, pickling.load(chunks))
             self._dispatcher.joined(worker.name, now_s)
 
     def _error(self, worker: _Worker, frame: Frame, chunks: list[bytes]) -> BaseException:
         if frame.kind == Kind.RAISED:
             return load_exception(chunks, str(worker))
-        subject = f"the call in {worker}"
+        subject = f"the {'call' if frame.call_id else 'initializer'} in {worker}"
         if frame.kind == Kind.TIMED_OUT:
             return errors.TimeLimitExceeded(f"{subject} hit its time limit of {frame.seconds:g} s")
         code, report, worker.memory_report = int(frame.data), worker.memory_report, ""
@@ -437,6 +482,11 @@ class CallScheduler(PoolScheduler[CallPool]):
         self._stop(message)
 
     def _give_up(self, message: str) -> None:
+        if self._initializer_error is not None:
+            self._stop(*self._initializer_error)
+            return
+        if self._settings.python:
+            message += f"; workers run with python={shlex.join(self._settings.python)!r}"
         self._stop(message + self._stderr_tail(self._last_failed))
 
     def _crashed(self, error: BaseException) -> None:

@@ -11,9 +11,11 @@ from dataclasses import replace
 from typing import Final
 
 from mesos_py.futures.future import CallFuture
+from mesos_py.futures.payloads import Payload
 from mesos_py.futures.scheduler import CallScheduler
 from mesos_py.futures.script_modules import ScriptModules
 from mesos_py.futures.settings import CallOptions, Settings
+from mesos_py.futures.versions import VersionCheck
 from mesos_py.pools.core.executor_pool import ExecutorSize
 
 # Import the thread pool module before `_finish_at_exit` is registered, because exit hooks run in
@@ -35,6 +37,7 @@ class Session:
     def __init__(self, settings: Settings, upload: Upload | None) -> None:
         self.settings = settings
         self.modules = ScriptModules()
+        self._versions = VersionCheck()
         self._upload = upload
         self._pid = os.getpid()
         self._lock = threading.RLock()
@@ -69,10 +72,10 @@ class Session:
         if self._closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
-    def submit(self, function: Hashable, chunks: list[bytes], options: CallOptions) -> CallFuture:
+    def submit(self, function: Hashable, payload: Payload, options: CallOptions) -> CallFuture:
         with self._lock:
             self.require_open()
-            return self._scheduler(options.size).submit(function, chunks, options)
+            return self._scheduler(options.size).submit(function, payload, options)
 
     def abandon(self) -> None:
         """Shut down once the remaining calls have ended.
@@ -115,6 +118,7 @@ class Session:
                 self.settings,
                 size,
                 self.modules,
+                self._versions,
                 self._is_crowded,
                 self._release_if_stopped,
                 # Only the first scheduler times out on connecting. Later schedulers may start

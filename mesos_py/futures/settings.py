@@ -1,4 +1,4 @@
-"""The validated arguments of a `ClusterExecutor`, and the command of its workers."""
+"""The validated arguments of a `ClusterExecutor`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from typing import Any, Final
 from mesos_py.config import fields
 from mesos_py.config.types import duration_s, resource_size
 from mesos_py.errors import InvalidValue
+from mesos_py.futures import worker_code
 from mesos_py.pools.core.executor_pool import ExecutorSize
 from mesos_py.resources.gpus import parse_gpus
 from mesos_py.resources.scalars import NAME
 from mesos_py.security.identity import Identity
 from mesos_py.v1.types_pb2 import ContainerInfo
-from mesos_py.version import VERSION
 
 _MIN_MEM_MB: Final = 64
 _MAX_MEM_MB: Final = 64 * 2**20
 # Unless these variables are set, numerical libraries start a thread for every core of the machine.
-_THREAD_VARIABLES: Final = (
+THREAD_VARIABLES: Final = (
     "OMP_NUM_THREADS",
     "OPENBLAS_NUM_THREADS",
     "MKL_NUM_THREADS",
@@ -34,20 +34,6 @@ _THREAD_VARIABLES: Final = (
     "POLARS_MAX_THREADS",
     "LOKY_MAX_CPU_COUNT",
 )
-# This script runs on any Python version, so that it can report a version mismatch. It removes the
-# current directory from sys.path, so that uploads cannot shadow mesos-py.
-_BOOTSTRAP: Final = """\
-import sys
-sys.path[:] = filter(None, sys.path)
-def require(what, found, wanted):
-    if found != wanted:
-        sys.exit("the worker has %s %s, but the client has %s" % (what, found, wanted))
-require("Python", "%d.%d" % sys.version_info[:2], sys.argv[1])
-import cloudpickle, mesos_py
-require("mesos-py", mesos_py.__version__, sys.argv[2])
-from mesos_py.futures.supervisor import main
-main()
-"""
 
 Duration = float | str | timedelta
 
@@ -65,7 +51,9 @@ class Settings:
     preemptible: bool
     idle_timeout_s: float
     agent_timeout_s: float
-    python: str
+    max_tasks_per_child: int | None
+    # The command of the interpreter. If it is empty, each worker searches its agent.
+    python: list[str]
     env: Mapping[str, str]
     uris: list[str]
     container: ContainerInfo | None
@@ -73,15 +61,14 @@ class Settings:
 
     @property
     def argv(self) -> list[str]:
-        python_version = f"{sys.version_info.major}.{sys.version_info.minor}"
-        return [self.python, "-c", _BOOTSTRAP, python_version, VERSION]
+        return worker_code.command(self.python)
 
     def environment(self, size: ExecutorSize) -> dict[str, str]:
         threads = str(max(1, int(size.cpus or 1)))
         # Copy the user's OMP_NUM_THREADS to the library-specific variables, which take precedence.
         if self.env.get("OMP_NUM_THREADS", "").isdigit():
             threads = self.env["OMP_NUM_THREADS"]
-        return {**dict.fromkeys(_THREAD_VARIABLES, threads), **self.env}
+        return {**dict.fromkeys(THREAD_VARIABLES, threads), **self.env}
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +106,7 @@ def seconds(field: str, value: object) -> float:
     return float(found)
 
 
-class _InvalidCount(InvalidValue, ValueError):
+class InvalidCount(InvalidValue, ValueError):
     """An invalid count. It is also a ValueError, to match the standard executors."""
 
 
@@ -127,7 +114,7 @@ def positive(field: str, value: object, high: int = sys.maxsize) -> int:
     """Convert a positive integer of any type, such as NumPy's. Raises InvalidValue."""
     if not isinstance(value, Integral) or not 1 <= int(value) <= high:
         limit = f" of at most {high}" if high < sys.maxsize else ""
-        raise _InvalidCount(field, value, f"must be a positive integer{limit}")
+        raise InvalidCount(field, value, f"must be a positive integer{limit}")
     return int(value)
 
 

@@ -26,8 +26,8 @@ from typing import Any, Final
 
 from mesos_py.base.syscalls import memfd_create
 from mesos_py.futures import wire
+from mesos_py.futures.module_store import ModuleStore, write_files
 from mesos_py.futures.wire import Frame, Kind
-from mesos_py.pools.exit_status import describe_exit, memory_hint
 from mesos_py.streams.keepalive import keep_alive
 
 _CLIENT_WAIT_S: Final = 30.0
@@ -41,7 +41,10 @@ _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 # This command must define no globals, because the runner's `__main__` module receives the globals
 # of the client's script.
-_RUNNER: Final = "__import__('importlib').import_module('mesos_py.futures.runner').main()"
+_RUNNER: Final = f"""\
+__import__("sys").path.insert(0, __import__("sys").argv[4] + "/{wire.CODE_DIRECTORY}")
+__import__("importlib").import_module("{wire.WORKER_PACKAGE}.futures.runner").main()
+"""
 
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -52,22 +55,25 @@ class _RunnerProcess:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
 
-    def __init__(self, host: str, stdout: int, stderr: int) -> None:
+    def __init__(self, host: str, sandbox: Path, stdout: int, stderr: int) -> None:
         self._channel, theirs = socket.socketpair()
         # The runner writes the ID of each call that it starts to this in-memory file, which is
         # cheaper than sending a message.
         self._marker = memfd_create("call")
+        options = sys.orig_argv[1 : sys.orig_argv.index("-c")]
         with theirs:
             passed = theirs.fileno(), self._marker
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-c", _RUNNER, *map(str, passed), host],
+                [sys.executable, *options, "-P", "-c", _RUNNER, *map(str, passed), host, sandbox],
                 stdin=subprocess.DEVNULL,
                 stdout=stdout,
                 stderr=stderr,
                 pass_fds=passed,
                 process_group=0,
             )
-        self.used = False
+        self.calls = 0
+        # Whether the runner may have imported a module that the client has replaced since.
+        self.outdated = False
         self._watcher = threading.Thread(target=self._watch, daemon=True)
         self._watcher.start()
 
@@ -106,12 +112,17 @@ class _RunnerProcess:
 class _Supervisor:
     _client: asyncio.StreamWriter
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, sandbox: Path, max_calls: int | None) -> None:
         self.failure: str | None = None
-        self._host = host
+        self._host, self._sandbox, self._max_calls = host, sandbox, max_calls
+        self._modules = ModuleStore(sandbox)
+        self._cache: dict[int, bytes] = {}
+        self._cancelled: set[int] = set()
+        # The time limit of the running call, by call ID.
+        self._limits: dict[int, asyncio.Timeout] = {}
         self._loop = asyncio.get_running_loop()
         self._pipes = {Kind.STDOUT: os.pipe(), Kind.STDERR: os.pipe()}
-        self._runner = self._spawn()
+        self._runner: _RunnerProcess | None = None
         self._initializer: asyncio.Future[deque[Frame]] = self._loop.create_future()
         self._calls: asyncio.Queue[deque[Frame]] = asyncio.Queue()
         self._output = bytearray()
@@ -129,10 +140,15 @@ class _Supervisor:
         except* (EOFError, ConnectionError):
             pass
         finally:
-            self._runner.stop(0 if self._busy else _EXIT_S)
+            self._stop_runner(0 if self._busy else _EXIT_S)
 
-    def _spawn(self) -> _RunnerProcess:
-        return _RunnerProcess(self._host, self._pipes[Kind.STDOUT][1], self._pipes[Kind.STDERR][1])
+    def _stop_runner(self, grace_s: float) -> None:
+        if self._runner is not None:
+            self._runner.stop(grace_s)
+            # The runner has no writer until it is connected.
+            with contextlib.suppress(AttributeError):
+                self._runner.writer.transport.abort()
+            self._runner = None
 
     async def _receive(self, reader: asyncio.StreamReader) -> None:
         while True:
@@ -142,14 +158,35 @@ class _Supervisor:
                     message.append(await wire.read_frame(reader))
             except OSError as error:
                 raise EOFError from error
-            if message[0].kind == Kind.MODULES:
-                _write_modules(pickle.loads(b"".join(each.data for each in message)))
-                self._new_modules = True
-            elif message[0].kind == Kind.INITIALIZE:
-                self._initializer.set_result(message)
-            else:
-                self._calls.put_nowait(message)
-                self._timer = self._timer or self._loop.call_later(_RETURN_AFTER_S, self._return)
+            self._handle(message)
+
+    def _handle(self, message: deque[Frame]) -> None:
+        kind, number = message[0][:2]
+        if kind in (Kind.CALL, Kind.CACHED):
+            self._calls.put_nowait(deque(map(self._resolve, message)))
+            message.clear()
+            self._timer = self._timer or self._loop.call_later(_RETURN_AFTER_S, self._return)
+        elif kind == Kind.STORE:
+            self._cache[number] = message[0].data
+        elif kind == Kind.EVICT:
+            del self._cache[number]
+        elif kind == Kind.CANCEL:
+            self._cancelled.add(number)
+            if (limit := self._limits.get(number)) and not limit.expired():
+                limit.reschedule(0)
+        elif kind == Kind.CODE:
+            write_files(self._sandbox / wire.CODE_DIRECTORY, _unpickle(message))
+        elif kind == Kind.MODULES:
+            if self._modules.put(*_unpickle(message)) and self._runner is not None:
+                self._runner.outdated = True
+            self._new_modules = True
+        else:
+            self._initializer.set_result(message)
+
+    def _resolve(self, frame: Frame) -> Frame:
+        if frame.kind != Kind.CACHED:
+            return frame
+        return frame._replace(kind=Kind.CALL, data=self._cache[int.from_bytes(frame.data)])
 
     def _return(self) -> None:
         """Send the buffered results, and hand the queued, unstarted calls back to the client."""
@@ -165,9 +202,8 @@ class _Supervisor:
         self._client.write(output)
 
     async def _work(self) -> None:
-        initializer = await self._initializer
-        initialized = alive = await self._initialize(initializer)
-        while initialized:
+        await self._start_runner()
+        while self.failure is None:
             if self._calls.empty():
                 self._flush()
                 if self._timer is not None:
@@ -175,30 +211,46 @@ class _Supervisor:
                 self._busy, self._timer = False, None
             message = await self._calls.get()
             self._busy = True
-            if not alive:
+            if self._runner is None or self._runner.outdated:
+                await self._start_runner()
+            if (runner := self._runner) is None or message[0].call_id in self._cancelled:
+                self._output += Frame(Kind.RETURNED, message[0].call_id).encode()
+                continue
+            await self._run(runner, message)
+            runner.calls += 1
+            if runner.calls == self._max_calls:
                 self._flush()
-                self._runner = self._spawn()
-                initialized = await self._initialize(initializer)
-            alive = initialized and await self._run(message) in (Kind.RESULT, Kind.RAISED)
-            self._runner.used = True
+                self._stop_runner(_EXIT_S)
+        # The client disconnects once it has read the initializer's error.
         self._flush()
 
-    async def _initialize(self, initializer: deque[Frame]) -> bool:
-        await self._runner.connect()
-        return await self._run(initializer.copy()) == Kind.RESULT
+    async def _start_runner(self) -> None:
+        initializer = await self._initializer
+        self._flush()
+        self._stop_runner(_EXIT_S)
+        stdout, stderr = (write for _, write in self._pipes.values())
+        runner = self._runner = _RunnerProcess(self._host, self._sandbox, stdout, stderr)
+        await runner.connect()
+        if await self._run(runner, initializer.copy()) != Kind.RESULT:
+            self.failure = "the initializer failed"
+            self._stop_runner(_EXIT_S)
 
-    async def _run(self, message: deque[Frame]) -> int:
+    async def _run(self, runner: _RunnerProcess, message: deque[Frame]) -> int:
         """Run one call, and return the kind of its reply."""
-        runner, call_id, limit_s = self._runner, message[0].call_id, message[0].seconds
+        call_id, limit_s = message[0].call_id, message[0].seconds
         try:
             if self._new_modules:
                 self._new_modules = False
                 message.appendleft(Frame(Kind.MODULES))
-            async with asyncio.timeout(limit_s or None):
-                while message:
-                    runner.writer.write(message.popleft().encode())
-                    await runner.writer.drain()
-                frame = await wire.read_frame(runner.reader)
+            async with asyncio.timeout(limit_s or None) as limit:
+                self._limits[call_id] = limit
+                try:
+                    while message:
+                        runner.writer.write(message.popleft().encode())
+                        await runner.writer.drain()
+                    frame = await wire.read_frame(runner.reader)
+                finally:
+                    del self._limits[call_id]
             while True:
                 self._output += frame.encode()
                 if len(self._output) >= wire.CHUNK_BYTES:
@@ -210,15 +262,11 @@ class _Supervisor:
         except TimeoutError:
             kind, code = Kind.TIMED_OUT, runner.stop(0)
         except (EOFError, OSError):
-            died_idle = runner.used and not runner.has_started(call_id)
+            died_idle = runner.calls and not runner.has_started(call_id)
             kind, code = Kind.RETURNED if died_idle else Kind.CRASHED, runner.stop(_EXIT_S)
             if kind == Kind.CRASHED and -code in (signal.SIGKILL, signal.SIGTERM):
                 await asyncio.sleep(_KILL_REPORT_S)
-            if not call_id:
-                # The initializer crashed. The host may be at fault, so exit and let the pool retry.
-                self.failure = f"the initializer {describe_exit(code)}{memory_hint(code)}"
-                raise EOFError from None
-        runner.writer.transport.abort()
+        self._stop_runner(0)
         self._output += Frame(kind, call_id, limit_s, False, str(code).encode()).encode()
         return kind
 
@@ -238,11 +286,8 @@ class _Supervisor:
         self._flush()
 
 
-def _write_modules(files: dict[str, bytes]) -> None:
-    for name, content in files.items():
-        path = Path(wire.MODULES_DIRECTORY, name)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(content)
+def _unpickle(message: deque[Frame]) -> Any:
+    return pickle.loads(b"".join(message.popleft().data for _ in range(len(message))))
 
 
 def _tls_context(pem: str) -> ssl.SSLContext:
@@ -279,8 +324,8 @@ async def _accept(settings: dict[str, Any]) -> _Streams:
             return await accepted
 
 
-async def _serve(settings: dict[str, Any]) -> str | None:
-    supervisor = _Supervisor(settings["host"])
+async def _serve(settings: dict[str, Any], sandbox: Path) -> str | None:
+    supervisor = _Supervisor(settings["host"], sandbox, settings["max_calls"])
     port = f"port {settings['port']} of {settings['host']}"
     try:
         streams = await _accept(settings)
@@ -292,16 +337,12 @@ async def _serve(settings: dict[str, Any]) -> str | None:
     return supervisor.failure
 
 
-def main() -> None:
+def main(sandbox: Path) -> None:
     """Run the worker that the settings in the environment describe."""
-    # Enter the sandbox, because a container image may start elsewhere. A task without an image may
-    # lack access to the sandbox's parent directories, but is already in the sandbox.
-    with contextlib.suppress(PermissionError):
-        os.chdir(os.environ.get("MESOS_SANDBOX", "."))
     with contextlib.suppress(AttributeError):
         # Make glibc return each chunk of a large argument to the OS once the chunk has been passed
         # to the runner process.
         mallopt = ctypes.CDLL(None).mallopt
         mallopt(_M_MMAP_THRESHOLD, wire.CHUNK_BYTES // 2)
         mallopt(_M_TRIM_THRESHOLD, 4 * wire.CHUNK_BYTES)
-    sys.exit(asyncio.run(_serve(json.loads(os.environ.pop(wire.SETTINGS_VARIABLE)))))
+    sys.exit(asyncio.run(_serve(json.loads(os.environ.pop(wire.SETTINGS_VARIABLE)), sandbox)))

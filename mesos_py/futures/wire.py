@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
-from enum import IntEnum
+from enum import IntEnum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -18,8 +18,11 @@ CHUNK_BYTES: Final = 2**20
 # The wire format of a `Frame`: its fields in order, with the data's length in place of the data.
 HEADER: Final = struct.Struct("!BQd?I")
 SETTINGS_VARIABLE: Final = "MESOS_PY_FUTURES_WORKER"
-# The directory in a worker's sandbox for the local modules of the client's script.
-MODULES_DIRECTORY: Final = ".script-modules"
+# The directories in a worker's sandbox for the worker's own code, and for the client's modules.
+CODE_DIRECTORY: Final = ".futures-worker/code"
+MODULES_DIRECTORY: Final = ".futures-worker/modules"
+# The name of the `mesos_py` package in `CODE_DIRECTORY`.
+WORKER_PACKAGE: Final = "_mesos_py_worker"
 TLS_NAME: Final = "futures.mesos-py.invalid"
 
 
@@ -27,17 +30,24 @@ class Kind(IntEnum):
     """The type of a message."""
 
     # From the client.
-    MODULES = 1
-    INITIALIZE = 2
-    CALL = 3
+    MODULES = auto()
+    INITIALIZE = auto()
+    CALL = auto()
+    CODE = auto()
+    CANCEL = auto()
+    # These fill and empty a slot of the worker's cache. The call ID is the slot's number.
+    STORE = auto()
+    EVICT = auto()
+    # A frame of a call whose data is in the cache. The frame's own data is the slot's number.
+    CACHED = auto()
     # Messages from the worker. A reply with call ID 0 refers to the executor's initializer.
-    RESULT = 4
-    RAISED = 5
-    CRASHED = 6
-    TIMED_OUT = 7
-    RETURNED = 8
-    STDOUT = 9
-    STDERR = 10
+    RESULT = auto()
+    RAISED = auto()
+    CRASHED = auto()
+    TIMED_OUT = auto()
+    RETURNED = auto()
+    STDOUT = auto()
+    STDERR = auto()
 
 
 class Frame(NamedTuple):

@@ -2,10 +2,13 @@
 
 import contextlib
 import os
+import subprocess
+import sys
 import time
 
 from mesos_py.futures import ClusterExecutor
-from tests.kit.waiting import until
+from tests.kit.local import environment
+from tests.kit.waiting import LIMIT_S, until
 
 
 @contextlib.contextmanager
@@ -19,6 +22,26 @@ def executor(cluster, max_workers=1, **arguments):
         yield pool
     finally:
         pool.terminate_workers()
+
+
+def write(directory, files):
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+
+
+def run_client(cluster, directory, *arguments, python=(sys.executable,), **env):
+    """Run a Python program that must succeed, and return its stdout and stderr."""
+    ended = subprocess.run(
+        [*python, *arguments],
+        cwd=directory,
+        env=environment(cluster.address) | env,
+        capture_output=True,
+        text=True,
+        timeout=2 * LIMIT_S,
+    )
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout, ended.stderr
 
 
 def wait_at(directory):

@@ -47,6 +47,7 @@ class Call:
     alone: bool = False
     started: bool = False
     losses: int = 0
+    cancelled: bool = False
 
 
 @dataclass(slots=True)
@@ -86,11 +87,21 @@ class Dispatcher:
         return {name: now_s - each.since_s for name, each in self._workers.items() if each.calls}
 
     def submit(self, call: Call) -> None:
-        self._waiting[call.id] = call
-        heapq.heappush(self._order, call.id)
+        if not call.cancelled:
+            self._waiting[call.id] = call
+            heapq.heappush(self._order, call.id)
 
-    def cancel(self, call_id: int) -> None:
-        self._waiting.pop(call_id, None)
+    def cancel(self, call_id: int) -> str | None:
+        """Make sure that a call is not assigned again. Return the worker that has it, if any."""
+        if self._waiting.pop(call_id, None) is None:
+            for name, worker in self._workers.items():
+                if call := worker.calls.get(call_id):
+                    call.cancelled = True
+                    return name
+        return None
+
+    def calls_of(self, name: str) -> list[int]:
+        return list(self._workers[name].calls) if name in self._workers else []
 
     def take_waiting(self) -> list[Call]:
         """Remove and return the calls that are not assigned to a worker."""

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+import weakref
 
 import joblib
 import psutil
@@ -23,8 +24,7 @@ from mesos_py.futures import (
     register_joblib,
 )
 from mesos_py.futures.links import Link
-from mesos_py.futures.settings import Settings
-from tests.kit.futures import executor
+from tests.kit.futures import executor, run_client
 from tests.kit.local import environment
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, gone, until
@@ -68,6 +68,101 @@ def test_large_values_arrive_intact_even_after_a_result_was_cut_short(mesos):
         assert pool.submit(lambda given: given + data, data).result(LIMIT_S) == data + data
 
 
+def test_shared_argument_is_sent_once_and_each_call_sees_it_as_submitted(mesos, monkeypatch):
+    def spoil(table):
+        first, table[0] = table[0], 99
+        return first
+
+    def send(link, frames):
+        sent.extend(frames := list(frames))
+        really_send(link, frames)
+
+    sent, really_send = [], Link.send
+    monkeypatch.setattr(Link, "send", send)
+    table = bytearray(b"\1" + os.urandom(8_000_000))
+    with executor(mesos) as pool:
+        futures = [pool.submit(spoil, table), pool.submit(lambda: spoil(table))]
+        pool.submit(os._exit, 1)
+        table[0] = 2
+        futures += [pool.submit(spoil, table=table) for _ in range(2)]
+        assert [each.result(LIMIT_S) for each in futures] == [1, 1, 2, 2]
+        assert sum(len(each.data) for each in sent) < 10_000_000
+        # These arguments evict each other.
+        others = [os.urandom(9_000_000) for _ in range(3)]
+        for each in (*others, others[0], table):
+            assert pool.submit(bytes, each).result(LIMIT_S) == each
+
+
+LARGE_RESULT = """
+import pathlib
+from mesos_py.futures import ClusterExecutor
+
+def peak_mb():
+    return int(pathlib.Path("/proc/self/status").read_text().split("VmHWM:")[1].split()[0]) // 1024
+
+with ClusterExecutor(1) as pool:
+    before = peak_mb()
+    assert pool.submit(lambda: b"x" * 200 * 2**20).result().count(b"x") == 200 * 2**20
+    print(peak_mb() - before)
+"""
+
+
+def test_client_does_not_hold_a_large_result_twice(mesos, tmp_path):
+    assert int(run_client(mesos, tmp_path, "-c", LARGE_RESULT)[0]) < 280
+
+
+def test_map_keeps_no_result_that_it_has_yielded(mesos):
+    with executor(mesos) as pool:
+        results = pool.map(set, "abc", chunksize=2, timeout=LIMIT_S)
+        assert [weakref.ref(next(results))() for _ in range(3)] == [None] * 3
+
+
+def test_worker_restarts_its_process_after_max_tasks_per_child(mesos):
+    with executor(mesos, max_tasks_per_child=2) as pool:
+        pids = list(pool.map(lambda _: os.getpid(), range(5), timeout=LIMIT_S))
+        assert pids[0] == pids[1] != pids[2] == pids[3] != pids[4]
+        pool.kill_workers()
+        until(lambda: gone(pids[4]))
+
+
+LAZY_MODEL = """
+import logging
+from mesos_py.futures import ClusterExecutor
+
+logging.basicConfig(level=logging.INFO)
+NAME, model, words, scratch = "a", None, [], []
+
+def load():
+    logging.getLogger("own").info("loading %s", NAME)
+    logging.debug("hidden")
+    words.append(NAME)
+    return NAME
+
+def predict():
+    global model
+    if model is None:
+        model = load()
+    return model, words
+
+with ClusterExecutor(1) as pool:
+    run = lambda function: pool.submit(function).result()
+    assert run(predict) == run(lambda: (model, words)) == run(predict) == ("a", ["a"])
+    NAME = "b"
+    assert run(predict) == run(predict) == ("b", ["b"])
+    def load():
+        return "redefined"
+    assert run(predict) == ("redefined", [])
+    for _ in range(2):
+        assert run(lambda: scratch.append(1) or scratch) == [1]
+"""
+
+
+def test_lazy_global_is_loaded_and_logged_once_until_the_client_changes_it(mesos, tmp_path):
+    _, err = run_client(mesos, tmp_path, "-c", LAZY_MODEL)
+    assert (err.count("INFO:own:loading a"), err.count("INFO:own:loading b")) == (1, 1)
+    assert "hidden" not in err
+
+
 def test_idle_worker_gives_way_to_another_size_with_its_own_thread_count(mesos):
     def describe():
         return [os.environ[k] for k in ("MESOS_TASK_MEM", "OMP_NUM_THREADS", "GREETING")]
@@ -98,10 +193,12 @@ def test_size_that_no_agent_has_causes_a_warning_and_then_an_error(mesos, monkey
 
 
 def test_other_python_version_fails_the_call_with_the_host_and_both_versions(mesos, monkeypatch):
-    argv = Settings.argv.fget
-    monkeypatch.setattr(Settings, "argv", property(lambda s: [*argv(s)[:3], "3.99", argv(s)[4]]))
+    monkeypatch.setattr("mesos_py.futures.worker_code._VERSION", "3.99")
     expected = rf"(?s) on a: .*Python 3\.{sys.version_info.minor}, but the client has 3\.99"
-    with executor(mesos) as pool, pytest.raises(BrokenClusterExecutor, match=expected):
+    with (
+        executor(mesos, python=sys.executable) as pool,
+        pytest.raises(BrokenClusterExecutor, match=expected),
+    ):
         pool.submit(abs, 1).result(LIMIT_S)
 
 

@@ -4,11 +4,12 @@ import os
 import signal
 import subprocess
 import sys
+from concurrent.futures.process import BrokenProcessPool
 
 import psutil
 import pytest
 
-from mesos_py.futures import BrokenClusterExecutor, CallCrashed, WorkerLost
+from mesos_py.futures import BrokenClusterExecutor, CallCancelled, CallCrashed, WorkerLost
 from tests.kit.agent import cgroup_host
 from tests.kit.cluster import Cluster
 from tests.kit.futures import executor
@@ -108,6 +109,51 @@ def test_worker_that_crashes_in_its_initializer_is_replaced(mesos, tmp_path):
 
     with executor(mesos, initializer=crash_once, initargs=[tmp_path / "crashed"]) as pool:
         assert pool.submit(abs, -1).result(LIMIT_S) == 1
+
+
+def test_passing_initializer_error_costs_only_its_worker(mesos, tmp_path, gate, caplog):
+    def connect():
+        if outage.exists():
+            outage.unlink()
+            raise ConnectionError("restarting")
+
+    (outage := tmp_path / "outage").touch()
+    with executor(mesos, 2, initializer=connect, rerun=False) as pool:
+        long = pool.submit(gate.call())
+        gate.pids()
+        # The error hits a new worker first, and then a worker that restarts its crashed process.
+        for _ in range(2):
+            outage.touch()
+            with pytest.raises(BrokenProcessPool, match="exit code 3"):
+                pool.submit(os._exit, 3).result(LIMIT_S)
+        gate.open()
+        assert [long.result(LIMIT_S)] == gate.pids()
+    assert sum("restarting" in each.message for each in caplog.records) == 3
+
+
+def test_lasting_initializer_error_is_the_cause_of_the_broken_executor(mesos):
+    with executor(mesos, initializer=divmod, initargs=(1, 0)) as pool:
+        error = pool.submit(abs, 1).exception(LIMIT_S)
+    assert (type(error), type(error.__cause__)) == (BrokenClusterExecutor, ZeroDivisionError)
+
+
+def test_cancel_kills_one_running_call_and_no_other(mesos, gate):
+    with executor(mesos, 2) as pool:
+        doomed = pool.submit(gate.call())
+        (pid,) = gate.pids()
+        other = pool.submit(gate.call())
+        gate.pids(2)
+        waiting, last = pool.submit(abs, -1), pool.submit(abs, -2)
+        assert not doomed.cancel()
+        pool.cancel(waiting)
+        assert waiting.cancelled()
+        pool.cancel(doomed)
+        assert type(doomed.exception(LIMIT_S)) is CallCancelled
+        assert last.result(LIMIT_S) == 2
+        assert gone(pid)
+        pool.cancel(last)
+        gate.open()
+        assert {pid, other.result(LIMIT_S)} == set(gate.pids())
 
 
 def framework(mesos, name):

@@ -119,3 +119,15 @@ def test_every_future_ends_exactly_once_under_random_faults(seed):
     for number, future in world.futures.items():
         assert not (future.cancelled() and world.runs[number])
         assert world.calls[number].rerun or world.runs[number] <= 1
+
+
+def test_cancelled_call_is_not_queued_again_when_its_worker_returns_it_or_is_lost():
+    dispatcher = Dispatcher()
+    for call_id, name in enumerate("ab"):
+        dispatcher.joined(name, 0)
+        dispatcher.submit(Call(call_id, "f"))
+        dispatcher.assign(lambda _: True, 0)
+        assert dispatcher.cancel(call_id) == name
+    dispatcher.returned("a", 0, 0)
+    dispatcher.lost("b", Loss.PREEMPTED)
+    assert dispatcher.demand == 0

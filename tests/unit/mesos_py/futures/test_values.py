@@ -12,6 +12,7 @@ from mesos_py.futures import CallFailed, ClusterExecutor, pickling
 from mesos_py.futures.future import CallFuture, load_exception
 from mesos_py.futures.settings import CallOptions
 from mesos_py.futures.wire import CHUNK_BYTES
+from mesos_py.futures.worker_code import python_command
 
 
 @pytest.mark.parametrize(
@@ -22,6 +23,8 @@ from mesos_py.futures.wire import CHUNK_BYTES
         *[("time_limit", each) for each in (0, "soon", math.nan)],
         *[("resources", each) for each in ({"gpus": 1}, {"fpgas": -1}, "fpgas")],
         *[("env", each) for each in ({"A": 1}, "A=1")],
+        *[("python", each) for each in (3.11, " ", "'open", ["uv", 1])],
+        ("max_tasks_per_child", 0),
         ("max_workers", 0),
         ("gpus", 0.5),
         ("rerun", "no"),
@@ -34,6 +37,19 @@ from mesos_py.futures.wire import CHUNK_BYTES
 def test_invalid_argument_is_refused_by_name(field, value):
     with pytest.raises(InvalidValue, match=field):
         ClusterExecutor(master="127.0.0.1:1", **{field: value})
+
+
+@pytest.mark.parametrize(
+    ("python", "words"),
+    [
+        ("uv run python", ["uv", "run", "python"]),
+        ("/opt/uv run python", ["/opt/uv", "run", "python"]),
+        ("/opt/my env/bin/python", ["/opt/my env/bin/python"]),
+        (["/bin/env", "/bin/python"], ["/bin/env", "/bin/python"]),
+    ],
+)
+def test_python_command_is_split_into_words_but_a_path_is_not(python, words):
+    assert python_command(python) == words
 
 
 def test_options_keep_omitted_settings_and_scale_the_default_memory():
