@@ -1,4 +1,7 @@
-"""Time trivial calls on `ClusterExecutor`, Dask's `LocalCluster`, Ray and `ProcessPoolExecutor`."""
+"""Time trivial calls on `ClusterExecutor`, Dask's `LocalCluster`, Ray and `ProcessPoolExecutor`.
+
+Also measure joblib calls that share an array, on the back ends `mesos` and `loky`.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import sys
 from importlib import metadata
 from typing import Final
 
-from bench.engines import futures_client
+from bench.engines import futures_client, joblib_client
 from bench.engines.compare import TIMEOUT_S, WORKERS, start_cluster
 from bench.processes import ROOT, processes
 from bench.report import Result, Row, step
@@ -20,6 +23,7 @@ _ENGINES: Final = {
     "ray": "Ray",
     "processes": "ProcessPoolExecutor",
 }
+_BACKENDS: Final = ("mesos", "loky")
 
 
 def run(quick: bool) -> Result:
@@ -28,10 +32,13 @@ def run(quick: bool) -> Result:
     engines = [each for each in _ENGINES if not (quick and each == "ray")]
     if "ray" in engines:
         _install_ray()
-    runs: dict[str, list[dict[str, float]]] = {each: [] for each in engines}
+    runs: dict[str, list[dict[str, float]]] = {each: [] for each in (*engines, *_BACKENDS)}
+    sharing = 10 if quick else 100
     for number in range(rounds):
         for engine in reversed(engines) if number % 2 else engines:
             runs[engine].append(_measure(engine, calls))
+        for backend in reversed(_BACKENDS) if number % 2 else _BACKENDS:
+            runs[backend].append(_measure_joblib(backend, sharing))
 
     def spread(engine: str, key: str) -> Spread:
         return Spread.of([each[key] for each in runs[engine]])
@@ -46,18 +53,31 @@ def run(quick: bool) -> Result:
         )
         for each in engines
     ]
+    shared = f"{sharing} joblib calls share {joblib_client.ARRAY_MB} MB"
+    rows += [
+        Row(f"{shared}: {what}, {each}", spread(each, key), unit, each != "mesos", digits=digits)
+        for key, what, unit, digits in (
+            ("grown_mb", "client growth", "MB", 0),
+            ("took_s", "time", "s", 2),
+        )
+        for each in _BACKENDS
+    ]
+    grown_mb = spread("mesos", "grown_mb").median
     first_s = spread("mesos-py", "first_s").median
     trip, rate = (
         spread("mesos-py", key).median / spread("dask", key).median for key in ("trip_ms", "rate")
     )
     versions = {"dask": metadata.version("distributed"), "ray": None if quick else RAY_VERSION}
+    versions["joblib"] = metadata.version("joblib")
     return Result(
         name="futures",
         title=f"futures: trivial calls on {WORKERS} workers",
         rows=rows,
-        aim="at most 0.5 x Dask's round trip, at least 3 x its rate, first result under 1 s",
-        reached=f"{trip:.2f} x the round trip, {rate:.1f} x the rate, first in {first_s:.2f} s",
-        met=trip <= 0.5 and rate >= 3 and first_s < 1,
+        aim="at most 0.5 x Dask's round trip, at least 3 x its rate, first result under 1 s, "
+        "client growth under 100 MB",
+        reached=f"{trip:.2f} x the round trip, {rate:.1f} x the rate, first in {first_s:.2f} s, "
+        f"growth of {grown_mb:.0f} MB",
+        met=trip <= 0.5 and rate >= 3 and first_s < 1 and grown_mb < 100,
         parameters={"workers": WORKERS, "calls": calls, "rounds": rounds, **versions},
         details=dict(runs),
     )
@@ -84,4 +104,13 @@ def _measure(engine: str, calls: int) -> dict[str, float]:
         master = start_cluster(running) if engine == "mesos-py" else "-"
         argv = [*python, "-P", futures_client.__file__, engine, str(WORKERS), str(calls), master]
         found: dict[str, float] = running.run("client", argv, TIMEOUT_S)
+    return found
+
+
+@step
+def _measure_joblib(backend: str, calls: int) -> dict[str, float]:
+    with processes() as running:
+        master = start_cluster(running) if backend == "mesos" else "-"
+        argv = [sys.executable, "-P", joblib_client.__file__, backend, str(WORKERS), str(calls)]
+        found: dict[str, float] = running.run("client", [*argv, master], TIMEOUT_S)
     return found
