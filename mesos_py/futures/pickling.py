@@ -27,6 +27,7 @@ _LOCAL_NAMES: Final = {
     for package in ("mesos_py", WORKER_PACKAGE)
     for module in ("pickling", "runner")
 }
+_HELPER_MODULES: Final = (__name__, cloudpickle.Pickler.__module__)
 _SCALARS: Final = (int, float, str, bytes, bool, type(None))
 
 # A random key identifies each of the script's `lru_cache` functions across processes.
@@ -164,6 +165,9 @@ class _CallPickler(_Pickler):
         self.sent_definitions: dict[str, bytes] = {}
 
     def reducer_override(self, obj: Any) -> Any:
+        # Every call refers to several helpers. Skip cloudpickle's slow check of each one.
+        if type(obj) is FunctionType and obj.__module__ in _HELPER_MODULES:
+            return NotImplemented
         reduced = super().reducer_override(obj)
         # cloudpickle reduces a class or function that it sends by value to six items.
         if reduced is NotImplemented or len(reduced) < 6:
@@ -173,7 +177,7 @@ class _CallPickler(_Pickler):
             self.assigns_globals |= _assigns_globals(obj.__code__)
         if not isinstance(obj, type) and main_globals().get(obj.__qualname__) is not obj:
             return reduced
-        key = _sent.setdefault(obj, os.urandom(16))
+        key = _sent.get(obj) or _sent.setdefault(obj, os.urandom(16))
         _definitions[key] = obj
         if main_globals().get(obj.__qualname__) is obj:
             self.sent_definitions[f"def {obj.__qualname__}"] = key

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import sys
@@ -71,7 +72,7 @@ class Settings:
         return {**dict.fromkeys(THREAD_VARIABLES, threads), **self.env}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class CallOptions:
     """The settings that can differ from call to call."""
 
@@ -88,7 +89,7 @@ class CallOptions:
         """Return a copy with the given options replaced, ignoring None. Raises InvalidValue."""
         return replace(self, **{k: _CHECKS[k](k, v) for k, v in given.items() if v is not None})
 
-    @property
+    @functools.cached_property
     def size(self) -> ExecutorSize:
         gpus = parse_gpus("gpus", self.gpus)
         devices = tuple(each for each in (("gpus", gpus.number), *self.resources) if each[1])
