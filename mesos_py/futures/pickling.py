@@ -175,11 +175,12 @@ class _CallPickler(_Pickler):
         if isinstance(obj, FunctionType) and obj.__globals__ is main_globals():
             self.sent_globals |= reduced[2][1]["__globals__"]
             self.assigns_globals |= _assigns_globals(obj.__code__)
-        if not isinstance(obj, type) and main_globals().get(obj.__qualname__) is not obj:
+        is_global = main_globals().get(obj.__qualname__) is obj
+        if not (is_global or isinstance(obj, type)):
             return reduced
         key = _sent.get(obj) or _sent.setdefault(obj, os.urandom(16))
         _definitions[key] = obj
-        if main_globals().get(obj.__qualname__) is obj:
+        if is_global:
             self.sent_definitions[f"def {obj.__qualname__}"] = key
         return _load_definition, (key, *reduced[:2]), *reduced[2:]
 
