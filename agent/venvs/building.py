@@ -113,10 +113,17 @@ class _Builder:
         shutil.rmtree(shared, ignore_errors=True)
         # The scripts of a relocatable environment use the Python beside them, so copies work.
         self._uv("venv", "--quiet", "--relocatable", shared)
-        if self._file == LOCK:
-            self._uv("sync", *(() if "UV_FROZEN" in os.environ else ("--locked",)))
+        if skips := keys.names_clients_mesos_py(Path(self._file)):
+            _say("leaving out the client's mesos-py, which workers do not need")
+        if self._file != LOCK:
+            (excluded := shared / "excluded.txt").write_text("mesos-py")
+            options = ("--excludes", excluded) if skips else ()
+            self._uv("pip", "install", "--python", shared, "-r", self._file, *options)
+        elif skips:
+            # uv cannot check a lock that has a missing source.
+            self._uv("sync", "--frozen", "--no-install-package", "mesos-py")
         else:
-            self._uv("pip", "install", "--python", shared, "-r", self._file)
+            self._uv("sync", *(() if "UV_FROZEN" in os.environ else ("--locked",)))
         # The project's own code differs between tasks, and this sandbox will be deleted.
         if local := self._local_packages():
             self._uv("pip", "uninstall", "--quiet", "--python", shared, *local)

@@ -18,6 +18,8 @@ _PROJECT_KEYS: Final = ("name", "requires-python", "dependencies", "optional-dep
 _IS_SETTING: Final = re.compile(r"UV_(?!.*(USERNAME|PASSWORD|TOKEN)$)")
 _INCLUDE: Final = re.compile(r"(?:--requirement|--constraint|-r|-c)[\s=]*(.+)")
 _INDEX: Final = re.compile(r"-[if]|--((extra-)?index-url|find-links|no-index)")
+_OWN_PACKAGE: Final = re.compile(r'^name = "mesos-py"\n(.*\n)?source = .*"(\.\./|/|\w:)', re.M)
+_OWN_REQUIREMENT: Final = re.compile(r"mesos[-_]py(\[.*\])?\s*($|[<>=~;]|@\s*file:///)", re.I)
 _LOCAL_SOURCE: Final = re.compile(r'^source = \{ (?:editable|directory|virtual) = "(.+)" \}', re.M)
 
 
@@ -28,7 +30,8 @@ def key_of(root: Path, file: str, variables: Mapping[str, str]) -> str:
     parts += sorted(each for each in variables.items() if _IS_SETTING.match(each[0]))
     if file == LOCK:
         parts.append(text := (root / file).read_text("utf-8"))
-        parts += (_declared(root / each) for each in _LOCAL_SOURCE.findall(text))
+        inside = (each for each in _LOCAL_SOURCE.findall(text) if not each.startswith(("/", "..")))
+        parts += (_declared(root / each) for each in inside)
     for line in _requirements(root / file, set()) if file != LOCK else ():
         parts += line, *map(variables.get, re.findall(r"\$\{(\w+)\}", line))
         # A line can name a wheel, a folder of wheels, or a package that has its own dependencies.
@@ -47,6 +50,16 @@ def key_of(root: Path, file: str, variables: Mapping[str, str]) -> str:
 def index_options(path: Path) -> list[str]:
     """Return the lines of a requirements file that say where packages come from."""
     return list(filter(_INDEX.match, _requirements(path, set())))
+
+
+def names_clients_mesos_py(path: Path) -> bool:
+    """Return whether a dependency file has mesos-py from a place that only the client has.
+
+    A project that uses ClusterExecutor depends on mesos-py, which is not on PyPI.
+    """
+    if path.name == LOCK:
+        return bool(_OWN_PACKAGE.search(path.read_text("utf-8")))
+    return any(map(_OWN_REQUIREMENT.match, _requirements(path, set())))
 
 
 def _declared(folder: Path) -> object:

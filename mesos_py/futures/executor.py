@@ -20,6 +20,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.futures import payloads, pickling, worker_code
 from mesos_py.futures.core.pool import MAX_WORKERS
 from mesos_py.futures.future import CallFuture
+from mesos_py.futures.project import project_of
 from mesos_py.futures.runner import run_chunk
 from mesos_py.futures.session import Session
 from mesos_py.futures.settings import (
@@ -73,6 +74,7 @@ class ClusterExecutor(Executor):
         name: str = "futures",
         role: str | None = None,
         user: str | None = None,
+        project: bool | str | os.PathLike[str] = False,
         image: str | None = None,
         mounts: Sequence[str] = (),
         python: str | os.PathLike[str] | Sequence[str] | None = None,
@@ -106,6 +108,8 @@ class ClusterExecutor(Executor):
             name: Name of the executor's frameworks.
             role: Role to request resources for. Defaults to the identity's, or else `*`.
             user: Unix user of the workers. Defaults to the identity's, or the current user.
+            project: True for the project around the current directory, or a project's folder.
+                Workers get its files and, without `python` or `image`, its locked packages.
             image: Container image of the workers, which must have the client's Python version.
             mounts: Paths of the agent to mount in the image, as `SOURCE:TARGET[:ro]`.
             python: The workers' interpreter, as a path, a command such as "uv run python", or a
@@ -130,14 +134,15 @@ class ClusterExecutor(Executor):
         initargs, paths, exclude = tuple(initargs), as_list(upload), as_list(upload_exclude)
         if initargs and initializer is None:
             raise InvalidValue("initargs", initargs, "requires initializer")
-        if exclude and not paths:
+        if exclude and not (paths or project):
             raise InvalidValue("upload_exclude", upload_exclude, "requires upload")
         container = None
         if image is not None:
             container = docker_container(fields.name("image", image), volumes=as_list(mounts))
         elif mounts:
             raise InvalidValue("mounts", mounts, "requires image")
-        python = python or ("python3" if image else None)
+        root, venv, project_env = project_of(project, python, image)
+        python = python or ("python3" if image or venv else None)
         if max_tasks_per_child is not None:
             max_tasks_per_child = positive("max_tasks_per_child", max_tasks_per_child)
         if preemptible is None:
@@ -158,7 +163,8 @@ class ClusterExecutor(Executor):
             agent_timeout_s=seconds("agent_timeout", agent_timeout),
             max_tasks_per_child=max_tasks_per_child,
             python=worker_code.python_command(python) if python else [],
-            env=variables({} if env is None else env),
+            env=project_env | variables({} if env is None else env),
+            venv=venv,
             uris=as_list(uris),
             container=container,
             initializer=pickling.dump((initializer, initargs)),
@@ -166,8 +172,10 @@ class ClusterExecutor(Executor):
         # Reject a bad variable or URI now, instead of at the first launch.
         command_info(settings.argv, env=settings.env, uris=settings.uris)
         files = None
-        if paths:
-            files = Upload(paths, settings.master, user=user, exclude=exclude, identity=identity)
+        if paths or root:
+            files = Upload(
+                paths, settings.master, user=user, exclude=exclude, identity=identity, project=root
+            )
         self._session = Session(settings, files)
         self._options = self._session.with_gpu_mem(self._options)
         self._session.start(self._options.size)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import importlib
+import importlib.util
 import itertools
 import logging
 import os
@@ -11,13 +11,14 @@ import socket
 import sys
 import time
 from collections.abc import Iterable, Iterator
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import FunctionType
 from typing import IO, Any
 
 from mesos_py.base import prctl
 from mesos_py.futures import pickling, versions
-from mesos_py.futures.wire import HEADER, MODULES_DIRECTORY, Frame, Kind
+from mesos_py.futures.wire import DIRECTORY_VARIABLE, HEADER, MODULES_DIRECTORY, Frame, Kind
 
 
 def run_chunk(function: Any, chunk: Iterable[tuple[Any, ...]]) -> list[Any]:
@@ -46,6 +47,25 @@ def _adopt_context(package: str | None, levels: dict[str, int]) -> None:
         # Add no handler, because that would disable the user's own `logging.basicConfig`.
         logging.lastResort.setLevel(logging.NOTSET)
         logging.lastResort.setFormatter(logging.Formatter(logging.BASIC_FORMAT))
+
+
+def _add_placeholders() -> None:
+    """Let a worker without mesos-py import a user's module that also creates the executor."""
+
+    def refuse(*_: object, **__: object) -> None:
+        raise RuntimeError("mesos-py is not installed on this worker")
+
+    def placeholder(name: str) -> type:
+        if not name[0].isupper():
+            raise AttributeError(name)
+        return type(name, (Exception,), {"__init__": refuse})
+
+    package, futures = (
+        sys.modules.setdefault(name, importlib.util.module_from_spec(ModuleSpec(name, None)))
+        for name in ("mesos_py", "mesos_py.futures")
+    )
+    vars(package).update(futures=futures, __path__=[])
+    vars(futures).update(__getattr__=placeholder, register_joblib=lambda *_, **__: None)
 
 
 class _Runner:
@@ -92,6 +112,7 @@ class _Runner:
                 error.msg = f"{error.msg} on {self._host} ({sys.executable})"
                 error.args = (error.msg,)
                 error.add_note("Install the module there, or pass its path in upload=[...].")
+                error.add_note("project=True installs what uv.lock or requirements.txt lists.")
             trace = error.__traceback__
             while trace is not None and trace.tb_frame.f_globals is globals():
                 trace = trace.tb_next
@@ -174,4 +195,10 @@ def main() -> None:
         os.set_inheritable(descriptor, False)
     sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
     sys.path[:0] = [str(sandbox / MODULES_DIRECTORY), str(sandbox)]
+    if directory := os.environ.get(DIRECTORY_VARIABLE):
+        # The folder is missing if the project's .gitignore names it.
+        (sandbox / directory).mkdir(parents=True, exist_ok=True)
+        os.chdir(sandbox / directory)
+    if importlib.util.find_spec("mesos_py") is None:
+        _add_placeholders()
     _Runner(socket.socket(fileno=channel), marker, host).serve()

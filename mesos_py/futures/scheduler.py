@@ -265,7 +265,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         own = {"host": host, "ip": loopback, "port": port, "pem": self._pem}
         own |= {"client_token": link.client_token, "worker_token": link.worker_token}
         own["max_calls"] = settings.max_tasks_per_child
-        return command_task(
+        task = command_task(
             name,
             name,
             start.offer,
@@ -283,6 +283,8 @@ class CallScheduler(PoolScheduler[CallPool]):
             user=None if settings.container is None else settings.user,
             revocation_cost=0 if settings.preemptible else None,
         )
+        task.venv = settings.venv
+        return task
 
     def _on_status(self, status: TaskStatus) -> None:
         if (worker := self._workers.get(status.task_id.value)) is None:
@@ -485,7 +487,7 @@ class CallScheduler(PoolScheduler[CallPool]):
         if self._initializer_error is not None:
             self._stop(*self._initializer_error)
             return
-        if self._settings.python:
+        if self._settings.python and not self._settings.venv:
             message += f"; workers run with python={shlex.join(self._settings.python)!r}"
         self._stop(message + self._stderr_tail(self._last_failed))
 

@@ -59,6 +59,7 @@ class Settings:
     uris: list[str]
     container: ContainerInfo | None
     initializer: list[bytes]
+    venv: bool = False
 
     @property
     def argv(self) -> list[str]:

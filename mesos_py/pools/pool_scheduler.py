@@ -43,7 +43,7 @@ log = logs.get("workers")
 # Workers leave an agent this long before its maintenance starts. That allows for the longest kill
 # grace period, plus the interval between the master's maintenance notices (inverse offers).
 MAINTENANCE_LEAD_S: Final = 40.0
-_LOG_TAIL_BYTES: Final = 1000
+_LOG_TAIL_BYTES: Final = 2000
 
 PoolT = TypeVar("PoolT", bound=ExecutorPool)
 

@@ -91,6 +91,7 @@ class Upload:
 
             projects.check(projects.FIELD, root := Path(project), installs=False)
             ignored = projects.Ignored(root, outputs, self._note)
+            self._sources = [projects.in_place(root, each) for each in self._sources]
             self._sources.insert(0, packing.Source(str(root), PurePosixPath(), ignored))
         self._client = OperatorClient(
             master, election_timeout_s=ELECTION_TIMEOUT_S, identity=identity

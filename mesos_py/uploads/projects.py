@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Callable, Sequence
 from functools import reduce
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 import pathspec
@@ -15,7 +15,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model import project_files
 from mesos_py.model.output_paths import Selection
 from mesos_py.model.project_files import LOCK, PYPROJECT, REQUIREMENTS, VENV
-from mesos_py.uploads.packing import is_environment
+from mesos_py.uploads.packing import Source, is_environment
 
 FIELD: Final = "project"
 _NEVER_SENT: Final = (".git", ".hg", ".svn", "__pycache__", VENV)
@@ -63,6 +63,15 @@ def check(field: str, root: Path, *, installs: bool = True) -> bool:
         return installs and project_files.dependency_file(root) is not None
     except ValueError as error:
         raise InvalidValue(field, str(root), str(error)) from None
+
+
+def in_place(root: Path, source: Source) -> Source:
+    """Give an extra upload from inside the project the same path that it has in the project."""
+    # Unlike Path.resolve, this keeps the name of a link.
+    path, top = Path(os.path.abspath(source.path)), root.resolve()  # noqa: PTH100
+    if "/./" in f"{source.path}/" or not path.is_relative_to(top):
+        return source
+    return source._replace(name=PurePosixPath(path.relative_to(top).as_posix()))
 
 
 class Ignored:

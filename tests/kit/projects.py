@@ -57,8 +57,12 @@ def make_project(root, word="first", file="uv.lock"):
     write(root, {"pyproject.toml": PYPROJECT, "src/study/__init__.py": MODULE.format(word)})
     add_wheel(root)
     if file == "uv.lock":
-        argv = [uv.find_uv_bin(), "lock", "-q", "--offline", "--no-cache", "-p", sys.executable]
-        subprocess.run(argv, cwd=root, env={"PATH": os.defpath}, check=True)
+        lock(root)
     else:
         write(root, {file: "--no-index\n-f wheels\n-e .\n"})
     return root
+
+
+def lock(root):
+    argv = [uv.find_uv_bin(), "lock", "-q", "--offline", "--no-cache", "-p", sys.executable]
+    subprocess.run(argv, cwd=root, env={"PATH": os.defpath}, check=True)

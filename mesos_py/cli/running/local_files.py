@@ -54,7 +54,8 @@ def _ignored_hint(project: Path, options: dict[str, Any]) -> str:
     """Return a hint for a command that names a file that the project leaves out, or ""."""
     from mesos_py.uploads.projects import Ignored
 
-    is_ignored, sent = Ignored(project, (), lambda _: None), set(map(Path, options["uploads"]))
+    is_ignored = Ignored(project, (), lambda _: None)
+    sent = {Path(os.path.abspath(each)) for each in options["uploads"]}  # noqa: PTH100
     for word in filter(_is_file, _words(options)):
         path = Path(os.path.abspath(word))  # noqa: PTH100
         inside = [each for each in (path, *path.parents) if project in each.parents]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import glob
-import os
 import posixpath
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -61,8 +60,7 @@ def _of_project(options: Mapping[str, Any]) -> dict[str, Any]:
     here = Path.cwd()
     root, notes = projects.find_root(here), []
     venv = projects.check("--project", root, installs=not options["image"])
-    uploads = tuple(_in_place(root, each) for each in options["uploads"])
-    found: dict[str, Any] = {"project_root": root, "venv": venv, "uploads": uploads}
+    found: dict[str, Any] = {"project_root": root, "venv": venv}
     if root != here:
         notes.append(f"the project is {str(root)!r}")
         if options["chdir"] is None:
@@ -73,12 +71,3 @@ def _of_project(options: Mapping[str, Any]) -> dict[str, Any]:
     for text in () if options.get("quiet") else notes:
         click.echo(f"mesos-py: note: {text}", err=True)
     return found
-
-
-def _in_place(root: Path, given: str) -> str:
-    """Rewrite an --upload from inside the project, so that it keeps its path in the project."""
-    # Unlike Path.resolve, this keeps the name of a link.
-    path = Path(os.path.abspath(given))  # noqa: PTH100
-    if not given or "/./" in f"{given}/" or not path.is_relative_to(root):
-        return given
-    return f"{root}/./{path.relative_to(root).as_posix()}"

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import uv
 
-from tests.kit.projects import PYPROJECT, add_wheel, make_project, write
+from tests.kit.projects import PYPROJECT, add_wheel, lock, make_project, write
 
 
 @pytest.fixture
@@ -82,3 +82,18 @@ def test_environment_is_rebuilt_when_its_interpreter_is_gone(tmp_path, step):
     step(make_project(tmp_path / "a"))
     (tmp_path / "cache/a/bin/python").unlink()
     assert step(make_project(tmp_path / "b")).stdout == "first 1\n"
+
+
+@pytest.mark.parametrize("line", [None, "mesos-py[futures]==0.4.0", "mesos-py @ file:///gone"])
+def test_clients_own_copy_of_mesos_py_is_left_out(tmp_path, step, line):
+    root = make_project(tmp_path / "a", file="requirements.txt")
+    if line:
+        write(root, {"requirements.txt": f"-e .\n{line}\n"})
+    else:
+        write(tmp_path, {"clone/pyproject.toml": "[project]\nname = 'mesos-py'\nversion = '1'"})
+        text = PYPROJECT.replace('"dep"', '"dep", "mesos-py"')
+        lock(write(root, {"pyproject.toml": text + "sources.mesos-py.path = '../clone'"}))
+        shutil.rmtree(tmp_path / "clone")
+    ended = step(root)
+    assert ended.stdout == "first 1\n", ended.stderr
+    assert "leaving out the client's mesos-py" in ended.stderr

@@ -28,7 +28,8 @@ class Failure(Exception):
 def work(path):
     from .tools import WORD
     assert not os.path.exists(path)
-    assert not any(map(importlib.util.find_spec, ["mesos_py", "grpc"]))
+    assert not importlib.util.find_spec("grpc")
+    assert importlib.util.find_spec("mesos_py").origin is None  # only the placeholder
     raise Failure(WORD, (importlib.resources.files(billing) / "rate.txt").read_text())
 
 with ClusterExecutor(1, python=sys.argv[1]) as pool:

@@ -58,6 +58,26 @@ def test_project_runs_in_its_users_environment_from_run_shell_and_job(lab):
     assert "absent was not found" in ended.err
 
 
+WORK = """
+from pathlib import Path
+from mesos_py.futures import ClusterExecutor
+
+def call():
+    import study
+    return study.label(), Path("../data/rows").read_text(), Path(__file__).parent.name
+
+def main():
+    with ClusterExecutor(1, project=True, upload=["../data/rows"]) as pool:
+        print(*pool.submit(call).result())
+"""
+
+
+def test_executor_runs_in_a_project_environment_that_has_no_mesos_py(lab):
+    write(project_of(lab.ann, "ann"), {"scripts/work.py": WORK})
+    program = "env", "-C", "study/scripts", MESOS_PY[0], "-c", "import work; work.main()"
+    assert lab.ann.output(*program) == "ann 1 rows\n scripts"
+
+
 SHORT_GC = {"gc_delay": "0s", "disk_watch_interval": "100ms", "outputs_allowance": "0"}
 
 
