@@ -38,8 +38,7 @@ def project_of(given: object, python: object, image: str | None) -> Project:
         why = "python= or image= chooses the environment" if python or image else NO_DEPENDENCIES
         log.warning("workers get only the project's files", why=why)
     env = {"UV_PYTHON": f"{sys.version_info.major}.{sys.version_info.minor}"} if venv else {}
-    if root in here.parents:
-        env[DIRECTORY_VARIABLE] = here.relative_to(root).as_posix()
+    env[DIRECTORY_VARIABLE] = here.relative_to(root).as_posix() if root in here.parents else "."
     # Import modules from the uploaded project, so that paths relative to `__file__` work.
     folders = [Path(each).resolve() for each in sys.path if not each.startswith(sys.prefix)]
     inside = [each.relative_to(root).as_posix() for each in folders if root in each.parents]

@@ -18,7 +18,7 @@ CHUNK_BYTES: Final = 2**20
 # The wire format of a `Frame`: its fields in order, with the data's length in place of the data.
 HEADER: Final = struct.Struct("!BQd?I")
 SETTINGS_VARIABLE: Final = "MESOS_PY_FUTURES_WORKER"
-# The folder of the sandbox in which calls start.
+# The folder of the sandbox in which calls start. Set only if the sandbox holds a project.
 DIRECTORY_VARIABLE: Final = "MESOS_PY_FUTURES_DIRECTORY"
 # The directories in a worker's sandbox for the worker's own code, and for the client's modules.
 CODE_DIRECTORY: Final = ".futures-worker/code"
