@@ -10,32 +10,26 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import stat
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.isolation.disk.walk import BLOCK
 from agent.os_level import sandbox
 from agent.os_level.tree_removal import Trash
+from agent.sandboxes import output_trees
 from agent.sandboxes.pressure import MAX_ALLOWANCES
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.base.human_units import format_size
 from mesos_py.formats import FORMAT_KEY, pop_format
-from mesos_py.model.output_paths import Selection
-from mesos_py.model.sandbox_archive import MAX_DEPTH
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.sandboxes")
 
 FORMAT: Final = 1
-# The outputs are measured on the event loop, which this bounds to some tens of milliseconds.
-MAX_FILES: Final = 10_000
 _DIRECTORY: Final = "sandboxes/outputs"
-_LOGS: Final = ("stdout", "stderr", "stdout.[0-9]*", "stderr.[0-9]*")
 _RISK: Final = "the outputs may be removed early if the agent's disk fills, because"
 
 
@@ -107,16 +101,19 @@ class Outputs:
         return problem and f"{_RISK} {problem}"
 
     def _judge(self, parts: tuple[str, ...], kept: Kept) -> tuple[Kept, str]:
+        survey = output_trees.Survey("/".join((self._work_dir, *parts)), kept.patterns)
+        kept = kept._replace(patterns=survey.patterns)
         with self._open(parts) as fd:
             disk, top = os.statvfs(fd), os.fstat(fd)
-            sizes = list(islice(_sizes(fd, Selection([*kept.patterns, *_LOGS])), MAX_FILES + 1))
-        if len(sizes) > MAX_FILES:
-            return kept, f"the task left over {MAX_FILES:,} files"
+            try:
+                survey.run(fd)
+            except output_trees.TooMany as error:
+                return kept, str(error)
         capacity, uid = disk.f_blocks * disk.f_frsize, top.st_uid
         # Add the sandbox and its parents. Small files can use up the inodes before the bytes.
-        size = sum(sizes) + top.st_blocks * BLOCK + 2 * disk.f_bsize
+        size = sum(survey.sizes.values()) + top.st_blocks * BLOCK + 2 * disk.f_bsize
         if disk.f_files:
-            size = max(size, (sum(map(bool, sizes)) + 4) * capacity // disk.f_files)
+            size = max(size, (len(survey.sizes) + 4) * capacity // disk.f_files)
         users = len({uid, *+self._promised})
         limit = int(capacity * self._allowance * min(1.0, MAX_ALLOWANCES / users))
         if size <= (left := max(0, limit - self._promised[uid])):
@@ -130,7 +127,7 @@ class Outputs:
             try:
                 with self._open(parts) as fd:
                     before = os.fstat(fd)
-                    _trim(fd, Selection([*kept.patterns, *_LOGS]), trash.take)
+                    output_trees.trim(fd, kept.patterns, trash.take)
                     # The collector takes a sandbox's age from this time.
                     os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
             finally:
@@ -167,29 +164,3 @@ class Outputs:
             sandbox.closing(sandbox.open_directory(root, parts)) as fd,
         ):
             yield fd
-
-
-def _sizes(fd: int, selection: Selection, depth: int = 0) -> Iterator[int]:
-    """Yield a positive size for each selected entry, and 0 for each other entry that is listed."""
-    with os.scandir(fd) as entries:
-        for entry in entries:
-            below = selection.below(entry.name)
-            if not below.includes(is_folder=entry.is_dir(follow_symlinks=False)):
-                yield 0
-                continue
-            found = entry.stat(follow_symlinks=False)
-            yield max(1, found.st_blocks * BLOCK)
-            if stat.S_ISDIR(found.st_mode) and depth < MAX_DEPTH:
-                with sandbox.closing(sandbox.open_directory(fd, [entry.name])) as inner:
-                    yield from _sizes(inner, below, depth + 1)
-
-
-def _trim(fd: int, selection: Selection, remove: Callable[[int, str], None]) -> None:
-    with os.scandir(fd) as entries:
-        for entry in entries:
-            below = selection.below(entry.name)
-            if not below.includes(is_folder=entry.is_dir(follow_symlinks=False)):
-                remove(fd, entry.name)
-            elif not below.matched:
-                with sandbox.closing(sandbox.open_directory(fd, [entry.name])) as inner:
-                    _trim(inner, below, remove)

@@ -60,6 +60,13 @@ class Selection:
         )
         return Selection(left, depth + 1)
 
+    def names(self) -> set[str] | None:
+        """Return the only names in this folder that can match, or None if any name may."""
+        if self.matched:
+            return None
+        found = {each.split("/")[self._depth] for each in self._patterns}
+        return None if any(re.search(r"[*?\[]", each) for each in found) else found
+
     def includes(self, *, is_folder: bool) -> bool:
         """Return whether this entry is an output, or a folder that may contain one."""
         return bool(self._patterns if is_folder else self.matched)

@@ -6,9 +6,10 @@ import contextlib
 import os
 import signal
 import sys
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.base.signals import ENDING
@@ -18,10 +19,12 @@ from mesos_py.cli.output import printable
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unavailable
 from mesos_py.model.output_paths import NOT_WRITTEN, Selection
 from mesos_py.model.sandbox_archive import OUTPUTS, PREFIX, Kind, Record, decode
-from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.model.task_output import FILES, reuse_response_buffers
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
+
+_MAX_REPEATS: Final = 20
 
 
 class Origin(NamedTuple):
@@ -42,11 +45,22 @@ class Copier:
     def __init__(self, client: OperatorClient, program: str, *, quiet: bool) -> None:
         self._client, self._program = client, program
         self._shows_progress = sys.stderr.isatty() and not quiet
+        self._reasons: Counter[str] = Counter()
         self.code = Exit.OK
+
+    def finish(self) -> Exit:
+        """Summarize the warnings that were too many to print, and return the exit code."""
+        for reason, count in self._reasons.items():
+            if (more := count - _MAX_REPEATS) > 0:
+                sys.stderr.write(f"{self._program}: incomplete: {more} more: {printable(reason)}\n")
+        return self.code
 
     def warn(self, path: str, reason: str) -> None:
         """Report that the copy at a local path is incomplete."""
         self.code = Exit.INCOMPLETE
+        self._reasons[reason] += 1
+        if self._reasons[reason] > _MAX_REPEATS:
+            return
         # Write to sys.stderr, which the progress bar redirects so that messages appear above the
         # bar.
         sys.stderr.write(f"{self._program}: incomplete: {path!r}: {printable(reason)}\n")
@@ -81,7 +95,7 @@ class Copier:
                 from mesos_py.cli.copying.progress import with_progress
 
                 records = stack.enter_context(contextlib.closing(with_progress(records)))
-            extractor = Extractor(selected(records, only) if only else records, warn)
+            extractor = Extractor(selected(records, only, warn) if only else records, warn)
             is_folder = extractor.root.kind is Kind.DIRECTORY
             if dest != "-":
                 extractor.extract(*target_of(source, dest, is_folder=is_folder))
@@ -131,15 +145,21 @@ class Copier:
             ) from None
 
 
-def selected(records: Iterator[Record], patterns: Sequence[str]) -> Iterator[Record]:
-    """Yield a folder's archive, without the entries that `patterns` do not select."""
+def selected(
+    records: Iterator[Record], patterns: Sequence[str], warn: Callable[[str, str], None]
+) -> Iterator[Record]:
+    """Yield a folder's archive, without the logs and what `patterns` do not select."""
     # For each open file or folder, its selection and whether it is wanted.
     levels: list[tuple[Selection, bool]] = []
     for record in records:
         selection, is_wanted = levels[-1] if levels else (Selection(patterns), True)
         if levels and record.kind in (Kind.FILE, Kind.DIRECTORY, Kind.LINK):
-            selection = selection.below(os.fsdecode(record.name))
-            is_wanted &= selection.includes(is_folder=record.kind is Kind.DIRECTORY)
+            selection = selection.below(name := os.fsdecode(record.name))
+            if len(levels) == 1 and name in FILES:
+                is_wanted = False
+            elif is_wanted and not selection.includes(is_folder=record.kind is Kind.DIRECTORY):
+                is_wanted = False
+                warn(name, "an output links to this path; declare it with --output too")
         if record.kind in (Kind.FILE, Kind.DIRECTORY):
             levels.append((selection, is_wanted))
         elif record.kind in (Kind.END, Kind.ABORT):

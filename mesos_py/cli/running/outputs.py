@@ -35,7 +35,8 @@ def copy_back(job: Job, settings: Settings, framework_id: str) -> Exit:
     else:
         code, text = _copy(job, settings, origins)
     if code:
-        text += f"; fetch a task's with `mesos-py cp {origins[min(origins)].task_id} DEST`"
+        name = job.spec.ids if job.spec.instances > 1 else origins[0].task_id
+        text += f"; fetch them with `mesos-py cp {name} DEST`"
     if code or not settings.quiet:
         click.echo(f"{settings.program}: {text}", err=True)
     return code
@@ -57,6 +58,6 @@ def _copy(job: Job, settings: Settings, origins: dict[int, Origin]) -> tuple[Exi
         except (MesosPyError, OSError) as error:
             copier.warn(str(dest), str(error))
     where = f"{os.path.relpath(dest)}/"
-    if copier.code:
+    if copier.finish():
         return copier.code, f"the outputs in {where} are incomplete"
     return Exit.OK, f"copied {', '.join(spec.outputs)} to {where}"

@@ -104,3 +104,16 @@ def test_one_cp_fetches_a_sweep_after_its_job_and_sandboxes_are_deleted(lab):
 
     ann.cli("run", "-n", "2", "--output", "i", "printf $MESOS_PY_INSTANCE > i")
     assert [each.read_text() for each in sorted(ann.files.glob("outputs-*/*/i"))] == ["0", "1"]
+    ann.cli("cp", "printf", "attached")
+    assert (ann.files / "attached/1/i").read_text() == "1"
+
+    job = "name='arr'\ntype='batch'\ninstances=2\noutputs='id'\ncommand='echo $MESOS_TASK_ID >id'"
+    write(ann.files, {"arr.toml": job})
+    ann.cli("job", "apply", "arr.toml", "--wait")
+    ann.cli("job", "start", "arr", "--wait")
+    ann.cli("job", "delete", "arr")
+    ann.cli("cp", "arr", "second")
+    stem, run, *_ = (ann.files / "second/1/id").read_text().rsplit(".", 3)
+    assert run == "2"
+    ann.cli("cp", f"{stem}.1", "first")
+    assert (ann.files / "first/1/id").read_text().startswith(f"{stem}.1.1.")

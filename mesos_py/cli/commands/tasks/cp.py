@@ -62,18 +62,19 @@ def command(
             copier.warn(path, f"the task has not succeeded; its state is {short_name(task.state)}")
 
     source, copier = parse_source(remote, dest), Copier(client, "mesos-py cp", quiet=quiet)
-    work = sweeps.find(client, source.task) if framework is None and dest != "-" else None
-    if work is None:
-        task = instances.task_to_read(client, source.task, framework)
-        copier.copy(origin_of(task), source, dest)
+    if framework is None and dest != "-":
+        found = sweeps.find(client, source.task)
+    else:
+        found = instances.task_to_read(client, source.task, framework)
+    if not isinstance(found, sweeps.Sweep):
+        copier.copy(origin_of(found), source, dest)
         if source.is_outputs:
-            check(task, dest)
-        return copier.code
-    tasks = sweeps.tasks_of(client, work, source.task)
-    origins = {index: origin_of(task) for index, task in tasks.items()}
-    copier.copy_each(origins, source, dest, is_gang=work.is_gang)
-    for index in range(work.instances):
+            check(found, dest)
+        return copier.finish()
+    origins = {index: origin_of(task) for index, task in found.tasks.items()}
+    copier.copy_each(origins, source, dest, is_gang=found.is_gang)
+    for index in range(found.size):
         # The other members of a gang may be stopped when its leader succeeds.
-        if not (work.is_gang and index and index in tasks):
-            check(tasks.get(index), str(Path(dest, str(index))))
-    return copier.code
+        if not (found.is_gang and index and index in found.tasks):
+            check(found.tasks.get(index), str(Path(dest, str(index))))
+    return copier.finish()

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.sandboxes import outputs
+from agent.sandboxes import output_trees, outputs
 from agent.sandboxes.host import Host
 from agent.sandboxes.inventory import Size
 from mesos_py.formats import UnsupportedFormat
@@ -84,7 +84,7 @@ def test_data_added_to_promised_outputs_cannot_hold_a_full_disk(world):
 
 
 def test_outputs_with_too_many_files_get_a_warning(world, monkeypatch):
-    monkeypatch.setattr(outputs, "MAX_FILES", 3)
+    monkeypatch.setattr(output_trees, "MAX_FILES", 3)
     assert "over 3 files" in end(world, "a")[1]
 
 
@@ -119,3 +119,21 @@ def test_record_of_format_1_is_read_and_a_newer_one_is_refused(tmp_path):
     write(tmp_path, {"sandboxes/outputs/a": '{"format": 2}'})
     with pytest.raises(UnsupportedFormat):
         outputs.Outputs(str(tmp_path), 0.01)
+
+
+def test_targets_of_links_in_the_outputs_are_kept_and_charged(world):
+    path = write(world.sandbox("a"), {"ck/8": "", "ck/[9]": "x" * 300 * KB, "r/1": "", "out/x": ""})
+    links = {"out/best": "../last", "last": "ck/[9]", "out/r": path / "r", "out/loop": "loop"}
+    for name, target in links.items():
+        (path / name).symlink_to(target)
+    world.age(path, 0)
+    world.collector.outputs.declare("a", ["out"])
+    assert "allowance" in world.collector.outputs.settle(path.parts[-8:], NOW)
+    assert files_after(world, 7, path) == {"stdout", "out/x", "out/best", "last", "ck/[9]", "r/1"}
+
+
+def test_files_beside_a_named_output_do_not_count_towards_the_limit(world, monkeypatch):
+    monkeypatch.setattr(output_trees, "MAX_FILES", 5)
+    path = write(world.sandbox("a"), {f"d/{n}": "" for n in range(9)})
+    world.collector.outputs.declare("a", ["*/1"])
+    assert world.collector.outputs.settle(path.parts[-8:], NOW) == ""

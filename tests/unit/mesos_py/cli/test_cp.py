@@ -151,7 +151,11 @@ def test_copy_back_drops_whatever_the_agent_sends_beside_the_outputs():
     wanted = folder(b"out", *file(b"f"))
     hostile = [*folder(b".git", *folder(b"out", *file(b"f"))), Record(Kind.LINK, b"runs", b".")]
     records = folder(b"", *file(b"stdout"), *hostile, *wanted)
-    assert list(selected(iter(records), ["out", "*/out"])) == folder(b"", *wanted)
+    dropped = {}
+    assert list(selected(iter(records), ["out", "*/out"], dropped.setdefault)) == folder(
+        b"", *wanted
+    )
+    assert list(dropped) == [".git", "runs"]
 
 
 def test_sweep_takes_each_index_from_its_last_useful_task_in_the_latest_run():
