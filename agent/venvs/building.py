@@ -113,17 +113,7 @@ class _Builder:
         shutil.rmtree(shared, ignore_errors=True)
         # The scripts of a relocatable environment use the Python beside them, so copies work.
         self._uv("venv", "--quiet", "--relocatable", shared)
-        if skips := keys.names_clients_mesos_py(Path(self._file)):
-            _say("leaving out the client's mesos-py, which workers do not need")
-        if self._file != LOCK:
-            (excluded := shared / "excluded.txt").write_text("mesos-py")
-            options = ("--excludes", excluded) if skips else ()
-            self._uv("pip", "install", "--python", shared, "-r", self._file, *options)
-        elif skips:
-            # uv cannot check a lock that has a missing source.
-            self._uv("sync", "--frozen", "--no-install-package", "mesos-py")
-        else:
-            self._uv("sync", *(() if "UV_FROZEN" in os.environ else ("--locked",)))
+        self._install_dependencies()
         # The project's own code differs between tasks, and this sandbox will be deleted.
         if local := self._local_packages():
             self._uv("pip", "uninstall", "--quiet", "--python", shared, *local)
@@ -132,6 +122,27 @@ class _Builder:
         ctypes.CDLL(None).syncfs(os.open(shared, os.O_RDONLY))
         (shared / _READY).symlink_to((shared / "bin/python").resolve())
         _say(f"built the environment in {time.monotonic() - began_s:.1f} s")
+
+    def _install_dependencies(self) -> None:
+        extras = os.environ.get(keys.EXTRAS, "").replace(",", " ").split()
+        if skips := keys.names_clients_mesos_py(Path(self._file)):
+            _say("leaving out the client's mesos-py, which workers do not need")
+        if self._file == LOCK:
+            # uv cannot check a lock that has a missing source.
+            mode = "--frozen" if skips or "UV_FROZEN" in os.environ else "--locked"
+            options = [f"--extra={each}" for each in extras]
+            self._uv(
+                "sync", mode, "--all-packages", *options, *["--no-install-package=mesos-py"] * skips
+            )
+            return
+        if extras:
+            raise ValueError(f"has no {LOCK}, which {keys.EXTRAS} needs")
+        if line := keys.unusable_editable(Path(self._file)):
+            remedy = "write `-e .` for the project itself, and remove mesos-py"
+            raise ValueError(f"has the requirement {line!r}, which cannot work here; {remedy}")
+        (excluded := self._shared / "excluded.txt").write_text("mesos-py")
+        options = [f"--excludes={excluded}"] * skips
+        self._uv("pip", "install", "--python", self._shared, "-r", self._file, *options)
 
     def _local_packages(self) -> dict[str, list[str]]:
         """Return uv's arguments for each package that came from the sandbox's folders, by name."""

@@ -15,7 +15,8 @@ from mesos_py.model.project_files import LOCK, PYPROJECT, read_pyproject
 # A new format gives new keys, and the old environments age out of the cache.
 _FORMAT: Final = 1
 _PROJECT_KEYS: Final = ("name", "requires-python", "dependencies", "optional-dependencies")
-_IS_SETTING: Final = re.compile(r"UV_(?!.*(USERNAME|PASSWORD|TOKEN)$)")
+EXTRAS: Final = "MESOS_PY_EXTRAS"
+_IS_SETTING: Final = re.compile(rf"{EXTRAS}$|UV_(?!.*(USERNAME|PASSWORD|TOKEN)$)")
 _INCLUDE: Final = re.compile(r"(?:--requirement|--constraint|-r|-c)[\s=]*(.+)")
 _INDEX: Final = re.compile(r"-[if]|--((extra-)?index-url|find-links|no-index)")
 _OWN_PACKAGE: Final = re.compile(r'^name = "mesos-py"\n(.*\n)?source = .*"(\.\./|/|\w:)', re.M)
@@ -60,6 +61,15 @@ def names_clients_mesos_py(path: Path) -> bool:
     if path.name == LOCK:
         return bool(_OWN_PACKAGE.search(path.read_text("utf-8")))
     return any(map(_OWN_REQUIREMENT.match, _requirements(path, set())))
+
+
+def unusable_editable(path: Path) -> str:
+    """Return a line that `pip freeze` wrote for an editable install on the client, or ""."""
+    for line in _requirements(path, set()):
+        found = re.fullmatch(r"-e (?:git\+.*|(?:file://)?(/[^\[;#%$]*))", line)
+        if found and not os.path.exists(found[1] or ""):  # noqa: PTH110
+            return line
+    return ""
 
 
 def _declared(folder: Path) -> object:

@@ -61,7 +61,10 @@ def with_step(spec: ContainerSpec, work_dir: str, user: User) -> ContainerSpec:
 
 
 def _snapshot(command: pb.CommandInfo) -> str:
-    """Return a digest of the sandbox's files, or "" if a download could have changed them."""
+    """Return a digest of what a build backend sees, or "" if a download could have changed it."""
     uris = [each.value for each in command.uris]
-    is_fixed = all(each.startswith(UPLOAD_PREFIX) for each in uris)
-    return hashlib.sha256(" ".join(uris).encode()).hexdigest() if is_fixed else ""
+    if not all(each.startswith(UPLOAD_PREFIX) for each in uris):
+        return ""
+    # The schedulers' own variables differ between the tasks of a sweep.
+    given = [(e.name, e.value) for e in command.environment.variables if "MESOS_" not in e.name]
+    return hashlib.sha256(repr((uris, given)).encode()).hexdigest()

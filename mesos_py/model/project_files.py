@@ -29,7 +29,9 @@ def dependency_file(root: Path) -> str | None:
         return LOCK
     if (root / REQUIREMENTS).is_file():
         return REQUIREMENTS
-    if {"project", "dependency-groups"} & content.keys() or "poetry" in content.get("tool", ()):
+    if "poetry" in content.get("tool", ()):
+        raise ValueError(f"uses Poetry; run `poetry export -o {REQUIREMENTS}`")
+    if {"project", "dependency-groups"} & content.keys():
         remedy = f"run `uv lock`, or export your lock file as {REQUIREMENTS}"
         raise ValueError(f"has {PYPROJECT} but no {LOCK}; {remedy}")
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Callable, Sequence
@@ -97,7 +98,8 @@ class Ignored:
         if str(below) in _ALWAYS_SENT:
             return False
         is_folder = os.path.isdir(path) and not path.is_symlink()  # noqa: PTH112
-        if path.name in _NEVER_SENT or is_environment(path):
+        is_fetched_log = str(below) in ("stdout", "stderr") and not is_folder
+        if path.name in _NEVER_SENT or is_fetched_log or is_environment(path):
             return True
         if self._is_ignored(self._root / below, is_folder=is_folder):
             return True
@@ -105,7 +107,7 @@ class Ignored:
             return False
         if found[0] not in self._warned and not path.name.startswith(".git"):
             self._warned.add(found[0])
-            self._warn(f"the local files of the output {found[0]!r} are not sent")
+            self._warn(f"the output {found[0]!r} is not sent as part of the project")
         return True
 
     def _is_ignored(self, path: Path, *, is_folder: bool) -> bool:
@@ -119,6 +121,11 @@ class Ignored:
     def _spec(self, folder: Path) -> pathspec.GitIgnoreSpec:
         if folder not in self._specs:
             lines = [*_lines(folder / ".git/info/exclude"), *_lines(folder / ".gitignore")]
+            if folder == self._top:
+                home = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111
+                # Git also skips a personal file that it cannot read.
+                with contextlib.suppress(InvalidValue):
+                    lines[:0] = _lines(Path(home, "git/ignore"))
             try:
                 self._specs[folder] = pathspec.GitIgnoreSpec.from_lines(map(_for_one_entry, lines))
             except (ValueError, re.error) as error:

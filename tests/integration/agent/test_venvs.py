@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import uv
 
-from tests.kit.projects import PYPROJECT, add_wheel, lock, make_project, write
+from tests.kit.projects import MODULE, PYPROJECT, add_wheel, lock, make_project, write
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def step(tmp_path):
     write(tmp_path, {"uv": f'#!/bin/sh\necho $1 >> {tmp_path}/calls; exec {uv.find_uv_bin()} "$@"'})
     (tmp_path / "uv").chmod(0o755)
 
-    def run(root, command="study", snapshot=""):
+    def run(root, command="study", snapshot="", **variables):
         argv = [
             sys.executable,
             "-m",
@@ -29,7 +29,7 @@ def step(tmp_path):
             root.name,
             snapshot,
         ]
-        env = {"PATH": f"{root}/.venv/bin:{os.defpath}", "UV_OFFLINE": "1"}
+        env = {"PATH": f"{root}/.venv/bin:{os.defpath}", "UV_OFFLINE": "1", **variables}
         line = ["sh", "-c", f'"$@" && {command}', "sh", *argv]
         return subprocess.run(line, cwd=root, env=env, capture_output=True, text=True)
 
@@ -97,3 +97,22 @@ def test_clients_own_copy_of_mesos_py_is_left_out(tmp_path, step, line):
     ended = step(root)
     assert ended.stdout == "first 1\n", ended.stderr
     assert "leaving out the client's mesos-py" in ended.stderr
+
+
+def test_workspace_members_and_chosen_extras_are_installed(tmp_path, step):
+    member, uv_table = PYPROJECT.split("[tool.uv]")
+    files = {
+        "pyproject.toml": f"[tool.uv]{uv_table}workspace.members = ['app']",
+        "app/pyproject.toml": member.replace("dependencies", "optional-dependencies.gpu"),
+        "app/src/study/__init__.py": MODULE.format("member"),
+    }
+    for name in "ab":
+        add_wheel(tmp_path / name)
+        lock(write(tmp_path / name, files))
+    assert "No module named 'dep'" in step(tmp_path / "a").stderr
+    assert step(tmp_path / "b", MESOS_PY_EXTRAS="gpu").stdout == "member 1\n"
+
+
+def test_frozen_editable_install_is_refused_with_the_remedy(tmp_path, step):
+    root = write(tmp_path / "a", {"requirements.txt": "-e /laptop/study\n"})
+    assert "write `-e .`" in step(root).stderr

@@ -3,6 +3,9 @@
 import pytest
 
 from agent.venvs.keys import key_of
+from agent.venvs.steps import _snapshot
+from mesos_py.builders.tasks import command_info
+from mesos_py.model.task_input import UPLOAD_PREFIX
 from tests.kit.projects import write
 
 FILES = {
@@ -41,3 +44,12 @@ def test_key_depends_on_uvs_settings_but_not_on_credentials(tmp_path):
     plain = key_of(tmp_path, "requirements.txt", {})
     changed = [each for each in names if key_of(tmp_path, "requirements.txt", {each: "1"}) != plain]
     assert changed == ["UV_PYTHON", "B"]
+
+
+def test_projects_own_install_is_reused_only_with_equal_uploads_and_variables():
+    def digest(uri=UPLOAD_PREFIX + "a" * 64, **env):
+        return _snapshot(command_info("true", uris=[uri], env=env))
+
+    assert digest() == digest(MESOS_PY_INSTANCE="1") != digest(SETUPTOOLS_SCM_PRETEND_VERSION="2")
+    assert digest() != digest(UPLOAD_PREFIX + "b" * 64)
+    assert digest("/srv/project.tar") == ""

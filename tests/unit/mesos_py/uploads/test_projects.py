@@ -16,6 +16,11 @@ PATTERNS = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def _own_git_settings(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+
+
 def sent(root, outputs=(), warn=pytest.fail):
     source = packing.Source(str(root), PurePosixPath(), projects.Ignored(root, outputs, warn))
     return {e.info.name for e in packing.scan([source], (), 2**30)[0] if not e.info.isdir()}
@@ -38,6 +43,8 @@ def test_random_ignore_files_leave_out_the_same_files_as_git(tmp_path):
 
 def test_project_keeps_its_ignored_lock_and_loses_its_environments(tmp_path):
     names = "uv.lock", "env/pyvenv.cfg", "conda/conda-meta/x", "__pycache__/x", "a.lock", "secret"
+    names += ".env", "stdout"
+    write(tmp_path, {"config/git/ignore": ".env"})
     write(tmp_path, {".git/HEAD": "", ".gitignore": "\ufeff*.lock\r\nsecret\r\n"})
     assert sent(write(tmp_path / "inner", dict.fromkeys(names, ""))) == {"uv.lock"}
 
@@ -46,7 +53,7 @@ def test_earlier_outputs_are_left_out_with_one_warning(tmp_path):
     write(tmp_path, {"out/a": "", "out/b": "", "train.py": ""})
     warnings = []
     assert sent(tmp_path, ["out"], warnings.append) == {"train.py"}
-    assert warnings == ["the local files of the output 'out' are not sent"]
+    assert warnings == ["the output 'out' is not sent as part of the project"]
 
 
 @pytest.mark.parametrize(
