@@ -159,7 +159,7 @@ class _Builder:
     def _install(self, own: Path, local: list[list[str]]) -> None:
         words = ["pip", "install", "--quiet", "--python", str(own), "--no-deps"]
         words += (word for each in local for word in each)
-        options = "" if self._file == LOCK else "\n".join(keys.index_options(Path(self._file)))
+        options = "" if self._file == LOCK else "\n".join(keys.global_options(Path(self._file)))
         words += ("-r", "-") if options else ()
         try:
             # The build backend is usually in uv's cache, so a task needs no package index.

@@ -18,7 +18,7 @@ _PROJECT_KEYS: Final = ("name", "requires-python", "dependencies", "optional-dep
 EXTRAS: Final = "MESOS_PY_EXTRAS"
 _IS_SETTING: Final = re.compile(rf"{EXTRAS}$|UV_(?!.*(USERNAME|PASSWORD|TOKEN)$)")
 _INCLUDE: Final = re.compile(r"(?:--requirement|--constraint|-r|-c)[\s=]*(.+)")
-_INDEX: Final = re.compile(r"-[if]|--((extra-)?index-url|find-links|no-index)")
+_OPTION: Final = re.compile(r"-[if]|--(?!editable|requirement|constraint)")
 _OWN_PACKAGE: Final = re.compile(r'^name = "mesos-py"\n(.*\n)?source = .*"(\.\./|/|\w:)', re.M)
 _OWN_REQUIREMENT: Final = re.compile(r"mesos[-_]py(\[.*\])?\s*($|[<>=~;]|@\s*file:///)", re.I)
 _LOCAL_SOURCE: Final = re.compile(r'^source = \{ (?:editable|directory|virtual) = "(.+)" \}', re.M)
@@ -48,9 +48,9 @@ def key_of(root: Path, file: str, variables: Mapping[str, str]) -> str:
     return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
 
 
-def index_options(path: Path) -> list[str]:
-    """Return the lines of a requirements file that say where packages come from."""
-    return list(filter(_INDEX.match, _requirements(path, set())))
+def global_options(path: Path) -> list[str]:
+    """Return the lines of a requirements file that apply to all packages, such as its indexes."""
+    return list(filter(_OPTION.match, _requirements(path, set())))
 
 
 def names_clients_mesos_py(path: Path) -> bool:
