@@ -2027,6 +2027,7 @@ class Response(_message.Message):
     CREATE_ADVANCE_RESERVATION_FIELD_NUMBER: _builtins.int
     ACCEPT_REGISTRY_FIELD_NUMBER: _builtins.int
     GET_QUEUE_FIELD_NUMBER: _builtins.int
+    MASTER_LIST_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -2090,6 +2091,10 @@ class Response(_message.Message):
     def accept_registry(self) -> Global___Response.AcceptRegistry: ...
     @_builtins.property
     def get_queue(self) -> _queue_pb2.Queue: ...
+    @_builtins.property
+    def master_list(self) -> _types_pb2.SignedMasterList:
+        """As in MasterInfo. The leader adds it to every gRPC response."""
+
     def __init__(
         self,
         *,
@@ -2125,10 +2130,11 @@ class Response(_message.Message):
         create_advance_reservation: _calendar_pb2.Status | None = ...,
         accept_registry: Global___Response.AcceptRegistry | None = ...,
         get_queue: _queue_pb2.Queue | None = ...,
+        master_list: _types_pb2.SignedMasterList | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "master_list", b"master_list"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "master_list", b"master_list", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

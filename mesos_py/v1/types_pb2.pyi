@@ -1359,6 +1359,7 @@ class MasterInfo(_message.Message):
     CAPABILITIES_FIELD_NUMBER: _builtins.int
     GRPC_PORT_FIELD_NUMBER: _builtins.int
     GRPC_HOST_FIELD_NUMBER: _builtins.int
+    MASTER_LIST_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     ip: _builtins.int
     port: _builtins.int
@@ -1375,6 +1376,10 @@ class MasterInfo(_message.Message):
     def domain(self) -> Global___DomainInfo: ...
     @_builtins.property
     def capabilities(self) -> _containers.RepeatedCompositeFieldContainer[Global___MasterInfo.Capability]: ...
+    @_builtins.property
+    def master_list(self) -> Global___SignedMasterList:
+        """Set by a leader that has --issuer-masters."""
+
     def __init__(
         self,
         *,
@@ -1389,10 +1394,11 @@ class MasterInfo(_message.Message):
         capabilities: _abc.Iterable[Global___MasterInfo.Capability] | None = ...,
         grpc_port: _builtins.int | None = ...,
         grpc_host: _builtins.str | None = ...,
+        master_list: Global___SignedMasterList | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_grpc_host", b"_grpc_host", "_grpc_port", b"_grpc_port", "_hostname", b"_hostname", "_pid", b"_pid", "_port", b"_port", "_version", b"_version", "address", b"address", "domain", b"domain", "grpc_host", b"grpc_host", "grpc_port", b"grpc_port", "hostname", b"hostname", "pid", b"pid", "port", b"port", "version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_grpc_host", b"_grpc_host", "_grpc_port", b"_grpc_port", "_hostname", b"_hostname", "_pid", b"_pid", "_port", b"_port", "_version", b"_version", "address", b"address", "domain", b"domain", "grpc_host", b"grpc_host", "grpc_port", b"grpc_port", "hostname", b"hostname", "master_list", b"master_list", "pid", b"pid", "port", b"port", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grpc_host", b"_grpc_host", "_grpc_port", b"_grpc_port", "_hostname", b"_hostname", "_pid", b"_pid", "_port", b"_port", "_version", b"_version", "address", b"address", "capabilities", b"capabilities", "domain", b"domain", "grpc_host", b"grpc_host", "grpc_port", b"grpc_port", "hostname", b"hostname", "id", b"id", "ip", b"ip", "pid", b"pid", "port", b"port", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grpc_host", b"_grpc_host", "_grpc_port", b"_grpc_port", "_hostname", b"_hostname", "_pid", b"_pid", "_port", b"_port", "_version", b"_version", "address", b"address", "capabilities", b"capabilities", "domain", b"domain", "grpc_host", b"grpc_host", "grpc_port", b"grpc_port", "hostname", b"hostname", "id", b"id", "ip", b"ip", "master_list", b"master_list", "pid", b"pid", "port", b"port", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__grpc_host: _TypeAlias = _typing.Literal["grpc_host"]  # noqa: Y015
     _WhichOneofArgType__grpc_host: _TypeAlias = _typing.Literal["_grpc_host", b"_grpc_host"]  # noqa: Y015
@@ -1420,6 +1426,36 @@ class MasterInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__version) -> _WhichOneofReturnType__version | None: ...
 
 Global___MasterInfo: _TypeAlias = MasterInfo  # noqa: Y015
+
+@_typing.final
+class SignedMasterList(_message.Message):
+    """The masters of a cluster, which agents and clients remember."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CONTENT_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    content: _builtins.str
+    """A JSON object with cluster_id, hosts, aliases, port and http_port."""
+    issuer: _builtins.bytes
+    """The DER certificate of the leader's intermediate CA."""
+    signature: _builtins.bytes
+    """ECDSA with SHA-256 over the line "mesos-py master list", followed by `content`."""
+    def __init__(
+        self,
+        *,
+        content: _builtins.str = ...,
+        issuer: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "issuer", b"issuer", "signature", b"signature"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SignedMasterList: _TypeAlias = SignedMasterList  # noqa: Y015
 
 @_typing.final
 class AgentInfo(_message.Message):
