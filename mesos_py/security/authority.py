@@ -20,7 +20,7 @@ from mesos_py.base.atomic_files import write_durably
 from mesos_py.config import textfiles
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 from mesos_py.formats import FORMAT_KEY
-from mesos_py.security import tokens
+from mesos_py.security import known_masters, tokens
 from mesos_py.security.authorization import grants, rights
 from mesos_py.security.authorization.acl_file import PUBLIC_QUEUE
 from mesos_py.security.authorization.authorizer import Authorizer
@@ -44,8 +44,7 @@ ADMIN: Final = "admin"
 MASTER: Final = members.MASTER
 LIFETIME: Final = datetime.timedelta(days=365)
 CA_LIFETIME: Final = datetime.timedelta(days=3650)
-# Every server certificate is valid for clients on its own host.
-LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
+LOCAL_HOSTS: Final = known_masters.LOCAL_HOSTS
 
 
 class Issued(NamedTuple):
