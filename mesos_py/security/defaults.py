@@ -18,6 +18,7 @@ from mesos_py.base.ids import check_role
 from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.security.known_masters import KnownMasters
 
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
@@ -35,11 +36,16 @@ class Defaults(NamedTuple):
 
     @classmethod
     def from_directory(cls, directory: Path) -> Defaults:
-        """Read `defaults.json` from an identity directory, if it exists. Raises InvalidValue."""
+        """Read `defaults.json` from an identity directory, if it exists.
+
+        `master` includes the changes that were learned from the cluster. Raises InvalidValue.
+        """
         path = directory.expanduser() / DEFAULTS_FILE
         if not os.path.lexists(path):
             return cls()
-        return parse_defaults(textfiles.read_text("identity", path), str(path))
+        found = parse_defaults(textfiles.read_text("identity", path), str(path))
+        master = found.master and KnownMasters(path.parent, found.master).location()
+        return found._replace(master=master)
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str] | None = None) -> Defaults:
