@@ -45,6 +45,8 @@ class Issuer:
     trust: TrustStore
     revocations: Revocations
     now: datetime.datetime
+    # Further names of the masters.
+    aliases: Sequence[str] = ()
 
     def approve(self, request: Request) -> Approval:
         """Approve an agent's request for a first or a renewed certificate, or raise Refused."""
@@ -52,6 +54,8 @@ class Issuer:
         if path is None:
             raise Unauthenticated("the token or certificate is not from this cluster's CA")
         self._require_not_revoked(path)
+        if request.host in self.aliases:
+            raise Refused(f"host: {request.host!r}: is an alias of the masters")
         principal = members.principal_for(members.AGENT_PREFIX, request.host)
         # Accept a join credential only if the root CA signed it directly, so that a master's
         # intermediate CA cannot create join tokens.
@@ -75,7 +79,8 @@ class Issuer:
             raise Unavailable("this master's issuer was revoked or is not trusted")
         if (reason := certificates.why_not_current(own, self.now)) is not None:
             raise Unavailable(f"this master's issuer cannot sign: {reason}")
-        hosts = list(dict.fromkeys((host, *LOCAL_HOSTS)))
+        aliases = self.aliases if principal == members.MASTER else ()
+        hosts = list(dict.fromkeys((host, *aliases, *LOCAL_HOSTS)))
         leaf = certificates.certify(
             self.pair, key, principal, hosts, self.now, self.lifetime, membership
         )
