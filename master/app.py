@@ -457,6 +457,7 @@ class MasterDaemon:
             rate_limits=self._rate_limits,
             notifications=self._notifications,
             history=self._history,
+            announce_masters=self._issuing.announce_masters if self._issuing else None,
         )
         elected = self._zk is not None
         term.operator.security_policy.start(self._policy, reset=self._reset_policy, elected=elected)

@@ -54,8 +54,14 @@ class MasterSecurityFlags(DaemonSecurityFlags):
         (),
         kind=config.text_list,
         group=GROUP,
-        help="Hosts of all masters. The issuer reports them to agents, and gives no agent their "
-        "names",
+        help="Hosts of all masters. The issuer reports them to agents and clients, and gives no "
+        "agent their names",
+    )
+    issuer_aliases: tuple[str, ...] = flag(
+        (),
+        kind=config.text_list,
+        group=GROUP,
+        help="Further names for this master's certificate, which no agent gets",
     )
     issuer_lifetime_s: float = flag(
         90 * 86400.0,
@@ -104,6 +110,8 @@ def warnings_of(flags: MasterSecurityFlags, ip: str) -> list[str]:
     has_lifetime = flags.issuer_lifetime_s != MasterSecurityFlags.issuer_lifetime_s
     if flags.issuer_file is None and (flags.issuer_masters or has_lifetime):
         found.append("--issuer-masters and --issuer-lifetime are unused without --issuer-file")
+    if flags.issuer_file is None and flags.issuer_aliases:
+        found.append("--issuer-aliases is unused without --issuer-file")
     if flags.reset_policy:
         found.append("--reset-policy can undo revocations at every start; remove it afterwards")
     risks = {

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -94,10 +94,12 @@ class Term:
         rate_limits: Reloadable[RateLimits] | None = None,
         history: TaskHistory | None = None,
         notifications: str = "",
+        announce_masters: Callable[[pb.MasterInfo, str], None] | None = None,
     ) -> None:
         clock = SystemClock()
         now = clock.now()
         self.info = context.info
+        self._announce_masters = announce_masters
         self.epoch = context.claimed.epoch
         self.lease = context.lease
         self.links = Links(max_items=MAX_PEER_ITEMS, max_bytes=flags.max_peer_queue_bytes)
@@ -146,6 +148,9 @@ class Term:
             c.identity.on_change = self._on_identity_change
             identity.start(c, self.position_file.read(), self.shell.now())
             self.shell.rearm()
+        # The list of masters names the cluster's ID, which is known only now.
+        if self._announce_masters is not None:
+            self._announce_masters(self.info, c.identity.record.id)
 
     @property
     def registry_suspect(self) -> bool:

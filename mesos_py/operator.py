@@ -36,6 +36,7 @@ from mesos_py.errors import (
 )
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
+from mesos_py.security.known_masters import KnownMasters
 from mesos_py.transport import rpc
 from mesos_py.v1 import (
     agent_pb2,
@@ -112,6 +113,7 @@ class OperatorClient:
         if master is None:
             master = default_master(self.identity.defaults)
         self._masters = parse_where(master, identity=self.identity)
+        self._known = KnownMasters.of(master)
         self.timeout_s = timeout_s
         self.election_timeout_s = election_timeout_s
         self.deadline = math.inf
@@ -729,7 +731,12 @@ class OperatorClient:
         return max(0.0, min(timeout_s, _MAX_TIMEOUT_S, self.deadline - time.monotonic()))
 
     def _execute(self, call: pb.Call, stub: OperatorServiceStub, timeout_s: float) -> pb.Response:
-        return stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())
+        response = stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())
+        if self._known is not None:
+            self._known.learn(response.master_list, self.identity)
+            self._masters = self._known.addresses()
+        response.ClearField("master_list")
+        return response
 
     def _call_leader(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
         try:

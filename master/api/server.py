@@ -170,7 +170,10 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         caller = await require_caller(self._guard, Realm.OPERATOR, context)
         operator = self._leader_state.operator
         if operator is not None:
-            return await operator.Execute(request, context, caller)
+            response = await operator.Execute(request, context, caller)
+            if (info := operator.cluster.info).HasField("master_list"):
+                response.master_list.CopyFrom(info.master_list)
+            return response
         try:
             answer = _LOCAL.get(request.type)
             if answer is None:

@@ -71,6 +71,11 @@ def _identity_master() -> str | None:
     return Defaults.from_environment().master or None
 
 
+def _resolve_master(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+    # Do not use click's `default`. It yields a plain string, which counts as an explicit address.
+    return _identity_master() if value is None else expand_file_uri(ctx, param, value)
+
+
 def _identity_role() -> str:
     from mesos_py.security.defaults import default_role
 
@@ -83,8 +88,7 @@ def master_option_with(fallback: str) -> Callable[[F], F]:
         "--master",
         metavar="HOST:PORT[,...]|zk[+tls]://...",
         envvar=MASTER_VARIABLE,
-        default=_identity_master,
-        callback=expand_file_uri,
+        callback=_resolve_master,
         help=f"Master address.  [environment: {MASTER_VARIABLE}; default: the identity's, or "
         f"{fallback}]",
     )

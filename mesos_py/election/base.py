@@ -59,7 +59,10 @@ class Detector(ABC):
         """Why the detector cannot look up the leader, if it knows of a reason."""
         return None
 
-    # `hint` and `failed` are optional: a detector that observes elections does not need them.
+    # These methods are optional: a detector that observes elections does not need them.
+
+    def accepted(self, leader: types_pb2.MasterInfo) -> None:  # noqa: B027
+        """Record that `leader` accepted the caller's registration or subscription."""
 
     def hint(self, address: Address) -> None:  # noqa: B027
         """Record that a standby master redirected the caller to `address`."""

@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election.base import Contender, Detector
-from mesos_py.election.standalone import StandaloneContender, StandaloneDetector
+from mesos_py.election.standalone import LearningDetector, StandaloneContender, StandaloneDetector
 from mesos_py.election.zookeeper.security import with_identity
 from mesos_py.election.zookeeper.url import ZooKeeperUrl, is_zookeeper, parse_url
 from mesos_py.errors import InvalidValue
+from mesos_py.security.known_masters import KnownMasters
 
 if TYPE_CHECKING:
     from mesos_py.security.identity import Identity
@@ -37,7 +38,7 @@ def parse_where(
         if address in addresses:
             raise InvalidValue(field, text, f"names {address} twice")
         addresses.append(address)
-    return addresses
+    return known.addresses() if (known := KnownMasters.of(text)) else addresses
 
 
 def parse_master(
@@ -57,6 +58,8 @@ def parse_master(
         from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
         return ZooKeeperDetector(where, session_timeout_s)
+    if identity is not None and (known := KnownMasters.of(text)):
+        return LearningDetector(known, identity)
     return StandaloneDetector(where)
 
 

@@ -5,11 +5,16 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING
 
 from mesos_py.base.address import Address
 from mesos_py.election.base import Contender, Detector, Standing
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2
+
+if TYPE_CHECKING:
+    from mesos_py.security.identity import Identity
+    from mesos_py.security.known_masters import KnownMasters
 
 
 class StandaloneDetector(Detector):
@@ -71,6 +76,30 @@ class StandaloneDetector(Detector):
     def _wake(self) -> None:
         for changed in self._watchers:
             changed.set()
+
+
+class LearningDetector(StandaloneDetector):
+    """A detector that replaces its addresses with the masters that each leader announces."""
+
+    def __init__(self, known: KnownMasters, identity: Identity) -> None:
+        super().__init__(known.addresses())
+        self._known = known
+        self._identity = identity
+
+    def accepted(self, leader: types_pb2.MasterInfo) -> None:
+        self._known.learn(leader.master_list, self._identity)
+        self._update_addresses()
+
+    def failed(self, address: Address) -> None:
+        # Another client in this process may have learned of new masters.
+        self._update_addresses()
+        super().failed(address)
+
+    def _update_addresses(self) -> None:
+        if (addresses := tuple(self._known.addresses())) != self._addresses:
+            current, self._addresses, self._index = self.current, addresses, 0
+            # Keep the current address, because a change would close the connection to the leader.
+            self.hint(current)
 
 
 class StandaloneContender(Contender):

@@ -42,7 +42,7 @@ class Relay:
     def __init__(self, master: str) -> None:
         self._identity = Identity.from_environment()
         self._metadata = self._identity.metadata()
-        self._detector = parse_master(master)
+        self._detector = parse_master(master, identity=self._identity)
         self._channels: dict[tuple[Address, object], grpc.aio.Channel] = {}
 
     async def close(self) -> None:

@@ -191,6 +191,10 @@ class SchedulerLink:
         if self._session.fatal is not None:
             stream.cut(self._session.fatal)
         elif self._session.linked and self._connected_at is None:
+            for event in batch.events:
+                if event.type in (pb.Event.SUBSCRIBED, pb.Event.STANDBY):
+                    reply = event.standby if event.type == pb.Event.STANDBY else event.subscribed
+                    self._detector.accepted(reply.master_info)
             self._on_connected(stream)
         if was_standby and self._session.subscribed:
             log.info("promoted from standby to active", framework=self._session.framework_id)
