@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from mesos_py.base.address import parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.config import flags as config
 from mesos_py.config.flags import flag
 from mesos_py.config.types import json_or_path
@@ -16,6 +16,7 @@ from mesos_py.security.exposure import exposure_warning
 from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_flag
 from mesos_py.security.guard import Guard, Realm, operator_realms
 from mesos_py.security.identity import Identity, parse_credential
+from mesos_py.security.known_masters import KnownMasters
 from mesos_py.security.reloading import is_world_readable, json_setting
 from mesos_py.security.tls.contexts import CA_FIELD, CERT_FIELD, KEY_FIELD, read_pem
 
@@ -92,14 +93,23 @@ def make_guard(flags: AgentSecurityFlags) -> Guard:
     return Guard(flags, realms, flags.http_credentials, "mesos-agent", "--http-credentials")
 
 
-def renewal_of(flags: AgentSecurityFlags) -> Renewal | None:
+def master_http_addresses(flags: AgentSecurityFlags, known: KnownMasters) -> list[Address]:
+    """Return the masters' current HTTP addresses: --renew-from, as updated by the cluster.
+
+    Raises InvalidValue.
+    """
+    return known.http_addresses([parse_address(each, "renew-from") for each in flags.renew_from])
+
+
+def renewal_of(flags: AgentSecurityFlags, known: KnownMasters) -> Renewal | None:
     """Return a `Renewal` for the agent's certificate, or None if disabled. Raises InvalidValue."""
     if not flags.renew_from:
         return None
     from mesos_py.security.joining import client
     from mesos_py.security.joining.renewal import Renewal
 
-    masters = [parse_address(each, "renew-from") for each in flags.renew_from]
+    # Report an invalid address at start-up, and not at the first renewal.
+    master_http_addresses(flags, known)
     ca, cert, key = flags.tls_ca_file, flags.tls_cert_file, flags.tls_key_file
     if ca is None or cert is None or key is None:
         raise InvalidValue("renew-from", ",".join(flags.renew_from), "requires --security-dir")
@@ -108,9 +118,10 @@ def renewal_of(flags: AgentSecurityFlags) -> Renewal | None:
         body = client.renewal_request(
             read_pem(KEY_FIELD, key), read_pem(CERT_FIELD, cert), str(cert.parent)
         )
+        masters = master_http_addresses(flags, known)
         return client.request_certificate(masters, read_pem(CA_FIELD, ca), body).chain.encode()
 
-    return Renewal(cert, obtain)
+    return Renewal(cert, obtain, lambda: known.learned.hosts if known.learned else ())
 
 
 def identity_of(flags: AgentSecurityFlags, guard: Guard) -> Identity:

@@ -328,6 +328,7 @@ class MasterLink:
         if first.type != Event.REGISTERED:
             return Refused(f"{self._address} answered {first.type} to REGISTER")
         self._registered = True
+        self._detector.accepted(first.registered.master_info)
         conversation.wake()
         self._connect_timeout.answered()
         self._registered_s = asyncio.get_running_loop().time()

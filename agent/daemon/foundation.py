@@ -27,6 +27,7 @@ from mesos_py.election import Detector, parse_master
 from mesos_py.resources import Resources, agent_flag
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.identity import Identity
+from mesos_py.security.known_masters import KnownMasters
 from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry.metrics import Metrics
@@ -42,6 +43,7 @@ class Foundation:
     guard: Guard
     identity: Identity
     detector: Detector
+    masters: KnownMasters
     health: HealthMonitor
     checkpoint: Checkpoint
     history: AgentHistory
@@ -61,13 +63,16 @@ async def acquire(
     waited for disk space.
     """
     work_dir = flags.work_dir.absolute()
-    if (renewal := security.renewal_of(flags)) is not None:
+    masters = KnownMasters(work_dir, flags.master)
+    if (renewal := security.renewal_of(flags, masters)) is not None:
         await asyncio.to_thread(renewal.renew_if_unusable)
     guard = security.make_guard(flags)
     stack.callback(guard.close)
     identity = security.identity_of(flags, guard)
+    # Only an agent that joined with a token follows the cluster's list of masters.
+    location = masters.location() if flags.renew_from else flags.master
     detector = parse_master(
-        flags.master, session_timeout_s=flags.zk_session_timeout_s, identity=identity
+        location, session_timeout_s=flags.zk_session_timeout_s, identity=identity
     )
     stack.push_async_callback(detector.close)
     stack.callback(DirectoryLock(work_dir).release)
@@ -104,6 +109,7 @@ async def acquire(
         guard=guard,
         identity=identity,
         detector=detector,
+        masters=masters,
         health=health,
         checkpoint=checkpoint,
         history=history,

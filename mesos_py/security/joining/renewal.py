@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +18,7 @@ from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.directory.ca import now, read_certificate
 from mesos_py.security.guard import Guard
+from mesos_py.security.joining import members
 from mesos_py.security.tls import certificates
 from mesos_py.telemetry import logs
 
@@ -37,13 +38,24 @@ def is_due(certificate: x509.Certificate, moment: datetime.datetime) -> bool:
     return not certificate.not_valid_before_utc <= moment < due
 
 
+def is_from_former_master(chain: Sequence[x509.Certificate], masters: Sequence[str]) -> bool:
+    """Return whether none of `masters` issued a certificate. False if the masters are unknown."""
+    issuers = {members.principal_for(members.ISSUER_PREFIX, each) for each in masters}
+    return bool(issuers) and certificates.common_name(chain[-1]) not in issuers
+
+
 class Renewal:
     """A renewer of a daemon's certificate file.
 
-    `obtain` is a blocking function that returns a new certificate chain in PEM form.
+    `obtain` is a blocking function that returns a new certificate chain in PEM form. `masters`
+    returns the hosts of the current masters. A certificate from any other master is renewed early,
+    so that the operator can revoke that master's issuer without locking out agents.
     """
 
-    def __init__(self, path: Path, obtain: Callable[[], bytes]) -> None:
+    def __init__(
+        self, path: Path, obtain: Callable[[], bytes], masters: Callable[[], Sequence[str]] = tuple
+    ) -> None:
+        self._masters = masters
         self._path = path
         self._obtain = obtain
 
@@ -75,7 +87,8 @@ class Renewal:
         delay_s = _POLL_S
         while True:
             current, error = guard.tls.current.chain[0], ""
-            if is_due(current, now()):
+            is_orphaned = is_from_former_master(guard.tls.current.chain, self._masters())
+            if is_orphaned or is_due(current, now()):
                 error = await asyncio.to_thread(self.renew)
                 guard.reload()
             guard.renewal_error = error
