@@ -23,6 +23,7 @@ from mesos_py.security.directory.names import checked_host
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
 from mesos_py.security.joining import client, renewal, requests
 from mesos_py.security.joining.token import JoinToken
+from mesos_py.security.known_masters import MASTERS_FILE, KnownMasters
 from mesos_py.security.tls import certificates
 
 _MIN_PIDS: Final = 4096
@@ -135,6 +136,10 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
     if not _is_as_good(host.read(agent.directory / CERT_FILE), reply):
         agent.write(agent.directory / CERT_FILE, reply.chain.encode(), private=False)
     agent.write_policy(reply.policy)
+    learned = KnownMasters(agent.work_dir, agent.settings["master"]).learned
+    if learned and set(learned.hosts) != set(reply.masters):
+        agent.request_restart()
+        host.remove(agent.work_dir / MASTERS_FILE)
     # The agent writes this file when it has registered.
     port_file = host.runtime / "agent.port"
     if agent.will_start:
@@ -160,6 +165,7 @@ def _obtain(agent: Daemon, token: JoinToken | None, wait_s: float) -> tuple[byte
     read = agent.host.read
     key = read(agent.directory / KEY_FILE)
     masters = [parse_address(each, "renew-from") for each in agent.settings.get("renew-from", ())]
+    masters = KnownMasters(agent.work_dir, agent.settings["master"]).http_addresses(masters)
     ca = read(agent.directory / CA_FILE)
     if token is not None:
         # Use the masters and CAs of both the token and the agent's files, since either may be
@@ -215,7 +221,8 @@ def _is_as_good(old_pem: bytes, reply: client.Reply) -> bool:
         for each in (old_pem, reply.chain.encode())
     )
     has_same_root = old[-1].issuer == new[-1].issuer
-    return reply.is_renewal and has_same_root and not renewal.is_due(old[0], now())
+    is_due = renewal.is_due(old[0], now()) or renewal.is_from_former_master(old, reply.masters)
+    return reply.is_renewal and has_same_root and not is_due
 
 
 def _undo(agent: Daemon, *, force: bool) -> None:
