@@ -25,17 +25,21 @@ from mesos_py.security.directory.names import CA_DIR, checked_host
 from mesos_py.security.directory.state import MAX_SERVER_ID, State
 from mesos_py.security.joining import members
 from mesos_py.security.joining.token import JoinToken
+from mesos_py.security.known_masters import MASTERS_FILE
 from mesos_py.security.policy.directory import PolicyDirectory
 from mesos_py.security.tls import certificates
 
 # ZooKeeper certificates last 100 years: only masters hold them, and expiry would stop the cluster.
 _ZOOKEEPER_LIFETIME: Final = datetime.timedelta(days=36500)
+_ZOOKEEPER_CA: Final = "zookeeper.pem"
 
 
-def assign_ids(hosts: Sequence[str], before: Mapping[str, int]) -> dict[str, int]:
+def assign_ids(
+    hosts: Sequence[str], before: Mapping[str, int], *, replace_lost: bool = False
+) -> dict[str, int]:
     """Assign each master a ZooKeeper server ID, keeping the IDs in `before`.
 
-    Raises InvalidValue.
+    A majority of the masters must stay, unless `replace_lost` is set. Raises InvalidValue.
     """
     hosts = [checked_host("MASTER", each) for each in hosts]
     shown, new = " ".join(hosts), [each for each in hosts if each not in before]
@@ -44,10 +48,17 @@ def assign_ids(hosts: Sequence[str], before: Mapping[str, int]) -> dict[str, int
     if len(hosts) not in (1, 3, 5, 7):
         raise InvalidValue("MASTER", shown, "must be 1, 3, 5 or 7 hosts, to have a clear majority")
     kept = len(hosts) - len(new)
-    if len(before) > 1 and 2 * kept <= max(len(hosts), len(before)):
+    if replace_lost:
+        if kept == len(before):
+            raise InvalidValue("MASTER", shown, "leaves out no master; omit --replace-lost")
+        if len(hosts) == kept == 1:
+            reason = "has its registry in ZooKeeper, and cannot run alone; add two new masters"
+            raise InvalidValue("MASTER", shown, reason)
+    elif len(before) > 1 and 2 * kept <= max(len(hosts), len(before)):
         reason = (
             f"keeps too few of {' '.join(before)} to preserve the registry; the masters that stay "
-            "must be a majority before and after the change"
+            "must be a majority before and after the change. If the others are lost for good, add "
+            "--replace-lost"
         )
         raise InvalidValue("MASTER", shown, reason)
     free = (each for each in range(1, MAX_SERVER_ID + 1) if each not in before.values())
@@ -86,6 +97,7 @@ class ClusterDirectory:
                 for name in (each.parent.name for each in directory.glob(f"*/{DEFAULTS_FILE}")):
                     defaults = authority.defaults_of(name)
                     authority.set_defaults(name, defaults._replace(master=master))
+                    (directory / name / MASTERS_FILE).unlink(missing_ok=True)
                 state = authority.ca.state()
                 authority.ca.save(state._replace(master=master, master_ids=master_ids))
         return cluster
@@ -93,6 +105,27 @@ class ClusterDirectory:
     @property
     def master_ids(self) -> Mapping[str, int]:
         return self._ca.state().master_ids
+
+    @property
+    def aliases(self) -> tuple[str, ...]:
+        """The further names in the certificate of every master."""
+        return self._ca.state().aliases
+
+    def set_aliases(self, aliases: Sequence[str]) -> None:
+        """Set the aliases for the masters' tokens that are created from now on."""
+        with self._ca.locked():
+            self._ca.save(self._ca.state()._replace(aliases=tuple(aliases)))
+
+    def discard_zookeeper_ca(self) -> None:
+        """Give later tokens a new ZooKeeper CA, which shuts out the holders of earlier tokens."""
+        with self._ca.locked():
+            (self._ca.path / _ZOOKEEPER_CA).unlink(missing_ok=True)
+
+    def former_issuers(self) -> list[str]:
+        """Return the principals of former masters whose intermediate CAs are not revoked yet."""
+        valid = {each.principal for each in self.authority.issued() if each.is_valid}
+        valid -= {members.principal_for(members.ISSUER_PREFIX, each) for each in self.master_ids}
+        return sorted(each for each in valid if each.startswith(members.ISSUER_PREFIX))
 
     def agent_token(self, lifetime: datetime.timedelta, *, may_replace: bool = False) -> JoinToken:
         """Create a token with which any number of agents can join."""
@@ -111,7 +144,8 @@ class ClusterDirectory:
         with self._ca.locked():
             policy = PolicyDirectory(self.authority.directory).read()._asdict()
             issuer = certificates.create_issuer(self._ca.signer(), name, now())
-            token = replace(self._token(issuer, lifetime), master=host, policy=policy)
+            token = self._token(issuer, lifetime)
+            token = replace(token, master=host, policy=policy, aliases=self.aliases)
             return self._with_zookeeper(token) if len(self.master_ids) > 1 else token
 
     def revoke_agent(self, host: str) -> None:
@@ -133,7 +167,7 @@ class ClusterDirectory:
         )
 
     def _with_zookeeper(self, token: JoinToken) -> JoinToken:
-        ca_file, password = self._ca.path / "zookeeper.pem", self._ca.path / "zookeeper-password"
+        ca_file, password = self._ca.path / _ZOOKEEPER_CA, self._ca.path / "zookeeper-password"
         if not ca_file.exists():
             new = certificates.create_authority("mesos-py ZooKeeper CA", now(), _ZOOKEEPER_LIFETIME)
             write_durably(ca_file, new.pem, private=True)

@@ -2,7 +2,8 @@
 
 Version 1 directories lack the file. Version 3 adds `master_ids`, and is written only for a
 directory from `setup cluster`. Version 4 marks such a directory whose policy began with
-`public_queue`, which older releases cannot parse.
+`public_queue`, which older releases cannot parse. Version 5 adds `aliases`, and is written only
+once the masters have had an alias.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from mesos_py.security.defaults import check_master
 from mesos_py.security.directory.names import checked_host
 
 FILE: Final = "state.json"
-FORMAT: Final = 4
+FORMAT: Final = 5
+_DEFAULT_FORMAT: Final = 4
 MAX_SERVER_ID: Final = 255
 
 
@@ -48,7 +50,9 @@ class State(NamedTuple):
     # The ZooKeeper server ID of each master's host. Empty in a directory from `security init`.
     master_ids: Mapping[str, int] = MappingProxyType({})
     # The format to write if there are `master_ids`. An existing directory keeps its format.
-    version: int = FORMAT
+    version: int = _DEFAULT_FORMAT
+    # Further names in the certificate of every master.
+    aliases: tuple[str, ...] = ()
 
     @property
     def is_rotating(self) -> bool:
@@ -63,7 +67,8 @@ def read_state(path: Path) -> State:
     text = textfiles.read_text("directory", path)
     content = textfiles.parse_strict_json("directory", text, source=source)
     version = pop_format(source, content, FORMAT)
-    keys = State._fields[: -1 if version >= 3 else -2]
+    added = (key for key, since in (("master_ids", 3), ("aliases", 5)) if version >= since)
+    keys = ("master", "revoked", "stage", "complete", *added)
     content = fields.json_object(source, content, keys, keys)
     if master := fields.string(f"{source}: master", content["master"]):
         check_master(f"{source}: master", master)
@@ -81,8 +86,14 @@ def read_state(path: Path) -> State:
         stage and Stage(stage),
         complete,
         master_ids,
-        version if master_ids else FORMAT,
+        version if master_ids else _DEFAULT_FORMAT,
+        parse_hosts(f"{source}: aliases", content.get("aliases", [])),
     )
+
+
+def parse_hosts(field: str, value: object) -> tuple[str, ...]:
+    """Validate a JSON array of hosts. Raises InvalidValue."""
+    return tuple(checked_host(field, fields.text(field, e)) for e in fields.array(field, value))
 
 
 def parse_master_ids(field: str, value: object) -> dict[str, int]:
@@ -97,6 +108,10 @@ def write_state(path: Path, state: State) -> None:
     """Replace `state.json` atomically."""
     content = {FORMAT_KEY: state.version, **state._asdict()}
     del content["version"]
+    if state.aliases:
+        content[FORMAT_KEY] = FORMAT
+    elif state.version < 5:
+        del content["aliases"]
     if not state.master_ids:
         del content["master_ids"]
         content[FORMAT_KEY] = 2

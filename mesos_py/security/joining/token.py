@@ -1,7 +1,8 @@
 """The join token: what a new host needs in order to find, trust and join a cluster. No I/O.
 
 The text is `mesos-py-join-1.`, followed by compressed JSON in URL-safe Base64. The checksum of the
-compression detects a truncated or mistyped copy.
+compression detects a truncated or mistyped copy. Format 2 adds `aliases` and `survivors`. A token
+with neither is written in format 1, which release 0.4.0 can read.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import check_format
 from mesos_py.security.directory.names import checked_host
-from mesos_py.security.directory.state import parse_master_ids
+from mesos_py.security.directory.state import parse_hosts, parse_master_ids
 
 PREFIX: Final = "mesos-py-join-"
-FORMAT: Final = 1
+FORMAT: Final = 2
+_ADDED_IN_2: Final = ("aliases", "survivors")
 _MAX_BYTES: Final = 16 * 1024 * 1024
 _TEXT: Final = re.compile(rf"{PREFIX}(\d{{1,6}})\.(.*)")
 
@@ -45,6 +47,9 @@ class JoinToken:
     zookeeper_ca: str = ""
     zookeeper_credential: str = field(default="", repr=False)
     zookeeper_password: str = field(default="", repr=False)
+    aliases: tuple[str, ...] = ()
+    # After `setup cluster --replace-lost`, the masters that still have the registry.
+    survivors: tuple[str, ...] = ()
 
     @property
     def expiry(self) -> str:
@@ -53,8 +58,10 @@ class JoinToken:
 
     def encode(self) -> str:
         """Return the token as one line of text."""
-        packed = zlib.compress(json.dumps(asdict(self)).encode())
-        return f"{PREFIX}{FORMAT}.{base64.urlsafe_b64encode(packed).decode()}"
+        content = {k: value for k, value in asdict(self).items() if value or k not in _ADDED_IN_2}
+        version = 1 if content.keys().isdisjoint(_ADDED_IN_2) else FORMAT
+        packed = zlib.compress(json.dumps(content).encode())
+        return f"{PREFIX}{version}.{base64.urlsafe_b64encode(packed).decode()}"
 
 
 def parse_token(text: str, source: str) -> JoinToken:
@@ -86,5 +93,7 @@ def _validated(document: object) -> JoinToken:
         created_s=fields.number("created_s", content.pop("created_s"), 0, 2**37),
         expires_s=fields.number("expires_s", content.pop("expires_s"), 0, 2**37),
         policy=fields.texts("policy", content.pop("policy")),
+        aliases=parse_hosts("aliases", content.pop("aliases", [])),
+        survivors=parse_hosts("survivors", content.pop("survivors", [])),
         **fields.texts("token", content),
     )

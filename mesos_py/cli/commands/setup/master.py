@@ -20,6 +20,7 @@ from mesos_py.cli.commands.setup.host import Host, pass_host, require_visible
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
 from mesos_py.cli.commands.setup.service import unit_path
 from mesos_py.cli.commands.setup.zookeeper import ZooKeeper, client_url, probe
+from mesos_py.config.flags import print_warning
 from mesos_py.election.zookeeper.members import State
 from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.http import blocking
@@ -32,8 +33,10 @@ ACCOUNT: Final = "mesos-py"
 # The master's join token stays on the host, so that a later `setup master` can check and repair
 # every file.
 _TOKEN_FILE: Final = "join.token"
+# The address that `setup` last detected. Any other advertise-ip is the operator's choice.
+_DETECTED_FILE: Final = "detected-ip"
 _MANAGED: Final = (
-    *("zk", "issuer-file", "issuer-masters", "tls-cert-file"),
+    *("zk", "issuer-file", "issuer-masters", "issuer-aliases", "tls-cert-file"),
     *("port", "http-port", "work-dir"),
 )
 
@@ -64,8 +67,8 @@ def command(
     Examples:
       mesos-py setup master --join m1.token --zookeeper /opt/zookeeper
 
-    Running it again needs no token. The command then applies --set, repairs the files, and restarts
-    only a service whose files changed.
+    Running it again needs no token. The command then applies --set, follows a change of the host's
+    address, repairs the files, and restarts only a service whose files changed.
     """
     if undo:
         refuse_with_undo(join=join, set=assignments, zookeeper=zookeeper_home)
@@ -78,13 +81,20 @@ def command(
             zookeeper.uninstall()
             return
         token = _choose_token(master, given)
+        old_ip = master.settings.get("advertise-ip")
         _configure(master, token, assignments)
+        detected_ip = _update_ip(master, token.master, old_ip)
         if token.zookeeper_ca:
             zookeeper.install(token, zookeeper_home)
         elif zookeeper_home is not None:
             raise InvalidValue("--zookeeper", str(zookeeper_home), "is not used by a single master")
         _install(master, token)
+        host.write(master.directory / _DETECTED_FILE, detected_ip.encode(), "root")
         if token.zookeeper_ca:
+            zookeeper.require_survivors(token, master.directory / "zookeeper")
+            if master.settings["advertise-ip"] != old_ip:
+                # ZooKeeper would keep its dead election connections from the old address.
+                zookeeper.request_restart()
             zookeeper.start()
         master.start()
         if not dry_run:
@@ -124,13 +134,34 @@ def _configure(master: Daemon, token: JoinToken, assignments: Sequence[str]) -> 
         # The master signs its own certificate, and may write only to its work directory.
         "tls-cert-file": str(master.work_dir / CERT_FILE),
     }
-    if "advertise-ip" not in master.settings:
-        master.settings["advertise-ip"] = _own_ip(token.master)
+    master.settings.pop("issuer-aliases", None)
+    if token.aliases:
+        master.settings["issuer-aliases"] = list(token.aliases)
     if token.zookeeper_ca:
         master.settings["zk"] = f"file://{master.directory / 'zk-url'}"
     master.check()
     if (backups := _outside_backups(master)) is not None:
         require_visible("backup-dir", Path(unit_path("backup-dir", backups)))
+
+
+def _update_ip(master: Daemon, name: str, old_ip: str | None) -> str:
+    """Detect, set and return advertise-ip, or return "" if the operator chose the address."""
+    ip, record = master.settings.get("advertise-ip"), master.directory / _DETECTED_FILE
+    if ip in (None, master.host.read(record).decode(errors="replace")):
+        master.settings["advertise-ip"] = detected = _own_ip(name)
+        return detected
+    with contextlib.suppress(InvalidValue):
+        detected = _own_ip(name)
+        # Release 0.4.0 kept no record of the address that it detected.
+        if ip == old_ip == detected and not record.exists():
+            return detected
+        own = {each.address for device in psutil.net_if_addrs().values() for each in device}
+        if ip == old_ip and ip not in (detected, *own):
+            print_warning(
+                f"advertise-ip is {ip}, but this host is {detected}; unless the host is behind "
+                "NAT, run `mesos-py setup master --set advertise-ip=`"
+            )
+    return ""
 
 
 def _outside_backups(master: Daemon) -> Path | None:

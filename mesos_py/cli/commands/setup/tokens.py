@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 import datetime
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +17,7 @@ from mesos_py.cli.options import DURATION
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authority import ADMIN
 from mesos_py.security.directory.cluster import ClusterDirectory, assign_ids
+from mesos_py.security.directory.names import checked_host
 from mesos_py.security.joining.token import JoinToken
 
 _MAX_VALIDITY_S: Final = 365 * 86400
@@ -33,9 +36,31 @@ _valid_for: Final = click.option(
 @click.command(short_help="Create a cluster's CA, administrator and join tokens.")
 @directory_argument
 @click.argument("masters", metavar="MASTER...", nargs=-1, required=True)
+@click.option(
+    "--alias",
+    "added",
+    metavar="HOST",
+    multiple=True,
+    help="Add a name or address to every master's certificate. Repeatable.",
+)
+@click.option("--remove-alias", "removed", metavar="HOST", multiple=True, help="Undo an --alias.")
+@click.option(
+    "--replace-lost",
+    is_flag=True,
+    help="Replace a majority of the masters, or all. The omitted masters must never start again.",
+)
 @_valid_for
 @dry_run_option
-def cluster(directory: Path, masters: tuple[str, ...], validity_s: float, dry_run: bool) -> None:
+def cluster(
+    directory: Path,
+    masters: tuple[str, ...],
+    validity_s: float,
+    dry_run: bool,
+    *,
+    added: Sequence[str] = (),
+    removed: Sequence[str] = (),
+    replace_lost: bool = False,
+) -> None:
     """Create the security directory DIR for a cluster whose masters run on the given hosts.
 
     Run this on your own machine, because DIR holds the root key. Running it again keeps the CA,
@@ -43,23 +68,35 @@ def cluster(directory: Path, masters: tuple[str, ...], validity_s: float, dry_ru
     """
     lifetime, exists = _lifetime(validity_s), ClusterDirectory.exists(directory)
     before = ClusterDirectory(directory).master_ids if exists else {}
-    master_ids = assign_ids(split(masters), before)
+    master_ids = assign_ids(split(masters), before, replace_lost=replace_lost)
+    old_aliases = ClusterDirectory(directory).aliases if exists else ()
+    aliases = _aliases(old_aliases, added, removed, master_ids)
     for host in master_ids.keys() & {_AGENTS, _REPLACE}:
         raise InvalidValue("MASTER", host, "is the name of a token file; use the host's full name")
     if dry_run:
         verb = "update" if exists else "create"
         click.echo(f"Would {verb} {directory}, with tokens for {', '.join(master_ids)} and agents.")
         return
+    if replace_lost:
+        ClusterDirectory(directory).discard_zookeeper_ca()
     created = ClusterDirectory.ensure(directory, master_ids)
+    created.set_aliases(aliases)
     click.echo(
         f"{'Updated' if exists else 'Created'} {directory}. Keep it private, and back it up."
     )
-    for host in master_ids:
-        _write(directory, host, created.master_token(host, lifetime))
+    kept = tuple(each for each in master_ids if each in before)
+    for host in dict.fromkeys((*kept, *master_ids)):
+        new = created.master_token(host, lifetime)
+        if replace_lost and host not in kept:
+            new = dataclasses.replace(new, survivors=kept)
+        _write(directory, host, new)
     _write(directory, _AGENTS, created.agent_token(lifetime))
     if exists and before != master_ids:
-        click.echo("\nGive each new master the same --set options that the others have.")
-        click.echo("When the masters run, run `mesos-py setup agent` on each agent.")
+        _explain_change(directory, kept)
+    if former := created.former_issuers():
+        click.echo("\nOnce every agent has been connected for a minute, revoke the former masters:")
+        for name in former:
+            click.echo(f"  mesos-py security revoke {quoted(directory)} {name} --apply")
     click.echo(f"\nAct as admin: export MESOS_PY_IDENTITY={quoted(directory.absolute() / ADMIN)}")
 
 
@@ -83,6 +120,32 @@ def token(directory: Path, master: str | None, replace: bool, validity_s: float)
     else:
         new = opened.master_token(master, lifetime)
         _write(directory, new.master, new)
+
+
+def _aliases(
+    before: Sequence[str], added: Sequence[str], removed: Sequence[str], masters: Collection[str]
+) -> list[str]:
+    """Apply --alias and --remove-alias to the stored aliases. Raises InvalidValue."""
+    aliases = list(dict.fromkeys((*before, *(checked_host("--alias", each) for each in added))))
+    for name in (checked_host("--remove-alias", each) for each in removed):
+        if name not in aliases:
+            raise InvalidValue("--remove-alias", name, "is not an alias of the masters")
+        aliases.remove(name)
+    for name in set(aliases).intersection(masters):
+        raise InvalidValue("MASTER", name, "cannot also be an alias; see --remove-alias")
+    return aliases
+
+
+def _explain_change(directory: Path, kept: Sequence[str]) -> None:
+    click.echo("\nSet up the masters in this order, and give them all the same --set options.")
+    if kept:
+        click.echo(f"Agents and users learn the new masters when they reach {' or '.join(kept)}.")
+    else:
+        click.echo("Then run `mesos-py registry restore FILE`, and join each agent again.")
+    click.echo(
+        f"Send {directory}/USER/defaults.json to each user"
+        + (" with a read-only identity or release 0.4.0." if kept else ".")
+    )
 
 
 def _lifetime(validity_s: float) -> datetime.timedelta:

@@ -6,6 +6,7 @@ import asyncio
 import os
 import re
 import shutil
+import socket
 from pathlib import Path
 from typing import Final
 
@@ -16,11 +17,12 @@ from mesos_py.cli.commands.setup.host import Host
 from mesos_py.cli.commands.setup.service import MARK, Service, shipped, unit_path
 from mesos_py.election.zookeeper import members
 from mesos_py.election.zookeeper.url import parse_url
-from mesos_py.errors import InvalidValue
-from mesos_py.security.identity import CA_FILE
+from mesos_py.errors import InvalidValue, Refused
+from mesos_py.security.identity import CA_FILE, Identity
 from mesos_py.security.joining.token import JoinToken
 
 CLIENT_PORT: Final = 2281
+_ELECTION_PORT: Final = 3888
 _TIMEOUT_S: Final = 3.0
 _JAR: Final = re.compile(r"zookeeper-(\d+)\.(\d+)\.(\d+)\.jar")
 
@@ -56,7 +58,7 @@ class ZooKeeper(Service):
         java = self._java()
         self.write_unit({"@JAVA@": java, "@HOME@": unit_path("--zookeeper", home)})
         servers = "".join(
-            f"server.{number}={Address(name, 2888)}:3888\n"
+            f"server.{number}={Address(name, 2888)}:{_ELECTION_PORT}\n"
             for name, number in sorted(token.master_ids.items())
         )
         for name, text in {
@@ -67,6 +69,27 @@ class ZooKeeper(Service):
             CA_FILE: token.zookeeper_ca,
         }.items():
             self.write(self.directory / name, text.encode())
+
+    def require_survivors(self, token: JoinToken, identity: Path) -> None:
+        """Raise Refused if this server would first start without the masters that have the data.
+
+        The new servers are a majority, so they could elect a leader that has an empty registry.
+        """
+        is_enabled = self._properties().get("UnitFileState") == "enabled"
+        if not token.survivors or self.host.dry_run or is_enabled:
+            return
+        context = Identity.from_directory(identity).ssl_context()
+        assert context is not None
+        for name in token.survivors:
+            try:
+                # The handshake succeeds only if the survivor has the new ensemble's CA.
+                with socket.create_connection((name, _ELECTION_PORT), 10) as connection:
+                    context.wrap_socket(connection, server_hostname=name).close()
+            except OSError as error:
+                raise Refused(
+                    f"set up {name} with its new token first, because it has the registry "
+                    f"(port {_ELECTION_PORT}: {error})"
+                ) from None
 
     def uninstall(self) -> None:
         """Stop the server, and remove everything but its account and data."""

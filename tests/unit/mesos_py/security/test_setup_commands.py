@@ -91,6 +91,12 @@ def test_repeated_setup_repairs_files_and_keeps_the_operators_flags(host):
         (("cluster", "other", "m1", "m2"), "1, 3, 5 or 7"),
         (("cluster", "prod", MASTERS[0]), "keeps too few"),
         (("cluster", "prod", MASTERS[0], "m4", "m5"), "keeps too few"),
+        (("cluster", "prod", "m4"), "add --replace-lost"),
+        (("cluster", "prod", *MASTERS, "--replace-lost"), "leaves out no master"),
+        (("cluster", "prod", MASTERS[0], "--replace-lost"), "cannot run alone"),
+        (("cluster", "prod", *MASTERS, "--alias=*.a.b"), "must name one machine"),
+        (("cluster", "prod", *MASTERS, "--alias", MASTERS[0]), "cannot also be an alias"),
+        (("cluster", "prod", *MASTERS, "--remove-alias=x"), "is not an alias"),
         (("token", "prod", "--master=m9"), "is not one of"),
         (("token", "prod", "--valid-for=400d"), "between 1s and 365d"),
     ],
@@ -99,6 +105,40 @@ def test_bad_input_is_named_and_changes_nothing(host, args, message):
     with pytest.raises(InvalidValue, match=message):
         host.setup(*args)
     assert host.files() == {}
+
+
+@pytest.mark.parametrize("kept", [MASTERS[:1], ()])
+def test_replacing_lost_masters_keeps_the_ca_and_policy_but_not_zookeepers_ca(host, tmp_path, kept):
+    old = parse_token((tmp_path / "prod/127.0.0.3.token").read_text(), "old")
+    output = host.setup("cluster", "prod", "m4", "m5", *(kept or ["m6"]), "--replace-lost")
+    new = parse_token((tmp_path / "prod/m4.token").read_text(), "new")
+    assert (new.ca, new.policy, new.survivors) == (old.ca, old.policy, kept)
+    assert new.zookeeper_ca != old.zookeeper_ca
+    for name in MASTERS:
+        assert (f"revoke prod masters/{name} --apply" in output) == (name not in kept)
+
+
+def test_aliases_stay_until_removed_and_only_they_need_the_new_token_format(host, tmp_path):
+    for options, aliases in [
+        (["--alias=Lab.example.org"], ["lab.example.org"]),
+        ([], ["lab.example.org"]),
+        (["--remove-alias=lab.example.org"], None),
+    ]:
+        host.setup("cluster", "prod", *MASTERS, *options)
+        host.setup(*JOIN)
+        flags = tomllib.loads((host.etc / "master.conf").read_text())["master"]
+        assert flags.get("issuer-aliases") == aliases
+        token = (tmp_path / "prod/127.0.0.1.token").read_text()
+        assert token.startswith(f"mesos-py-join-{2 if aliases else 1}.")
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_master_follows_a_new_address_unless_the_operator_chose_one(host, monkeypatch, is_chosen):
+    host.setup(*JOIN, *["--set=advertise-ip=198.51.100.86"] * is_chosen)
+    monkeypatch.setattr(master, "_own_ip", lambda _: "198.51.100.87")
+    assert ("--set advertise-ip=" in host.setup("master")) == is_chosen
+    flags = tomllib.loads((host.etc / "master.conf").read_text())["master"]
+    assert flags["advertise-ip"] == ("198.51.100.86" if is_chosen else "198.51.100.87")
 
 
 def test_master_refuses_an_expired_outdated_foreign_or_misplaced_token(host, tmp_path):
@@ -132,7 +172,7 @@ def test_token_survives_wrapping_and_stays_out_of_errors(host, tmp_path):
     for join, stdin, message in (
         (text, "", "must be a file"),
         ("-", text[:-9], "damaged or incomplete"),
-        ("-", text.replace("join-1", "join-2"), "newer than this release"),
+        ("-", text.replace("join-1", "join-3"), "newer than this release"),
     ):
         with pytest.raises(InvalidValue, match=message) as caught:
             host.setup("agent", "--join", join, input=stdin)
