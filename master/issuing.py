@@ -67,7 +67,7 @@ class Issuing:
         """Add the signed list of masters to a leader's `info`. All masters use the same ports."""
         if self._knows_all_masters:
             found = MasterList(cluster_id, self._masters, self._aliases, info.grpc_port, info.port)
-            info.master_list.CopyFrom(master_list.sign(found, self._pair))
+            info.master_list.CopyFrom(master_list.sign(found._asdict(), self._pair))
 
     def _own_chain(self) -> bytes:
         key = certificates.parse_key(str(self._key_file), read_pem(KEY_FIELD, self._key_file))

@@ -733,7 +733,7 @@ class OperatorClient:
     def _execute(self, call: pb.Call, stub: OperatorServiceStub, timeout_s: float) -> pb.Response:
         response = stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())
         if self._known is not None:
-            self._known.learn(response.master_list, self.identity)
+            self._known.learn(response.master_list, self.identity.tls)
             self._masters = self._known.addresses()
         response.ClearField("master_list")
         return response

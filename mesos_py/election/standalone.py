@@ -87,7 +87,7 @@ class LearningDetector(StandaloneDetector):
         self._identity = identity
 
     def accepted(self, leader: types_pb2.MasterInfo) -> None:
-        self._known.learn(leader.master_list, self._identity)
+        self._known.learn(leader.master_list, self._identity.tls)
         self._update_addresses()
 
     def failed(self, address: Address) -> None:

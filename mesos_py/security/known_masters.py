@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -18,7 +18,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 
 if TYPE_CHECKING:
-    from mesos_py.security.identity import Identity
+    from mesos_py.security.tls.contexts import Tls
     from mesos_py.v1.types_pb2 import SignedMasterList
 
 MASTERS_FILE: Final = "masters.json"
@@ -99,7 +99,7 @@ class KnownMasters:
         """Return the source of a result of `location`, or None for an explicit address."""
         return master.known if isinstance(master, _Location) else None
 
-    def learn(self, signed: SignedMasterList, identity: Identity) -> None:
+    def learn(self, signed: SignedMasterList, get_tls: Callable[[], Tls | None]) -> None:
         """Adopt and store the list in a leader's reply. Failures are only logged."""
         if not signed.content or signed == self._last_offered:
             return
@@ -110,7 +110,7 @@ class KnownMasters:
         log, path = logs.get("security"), str(self._path)
         try:
             offered = MasterList.parse(json.loads(signed.content))
-            if offered != self.learned and (tls := identity.tls()) is not None:
+            if offered != self.learned and (tls := get_tls()) is not None:
                 from mesos_py.security.joining import master_list
 
                 master_list.verify(signed, tls.trust)

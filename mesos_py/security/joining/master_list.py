@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -20,17 +21,14 @@ from mesos_py.security.tls import certificates
 from mesos_py.security.tls.chains import TrustStore
 from mesos_py.v1.types_pb2 import SignedMasterList
 
-if TYPE_CHECKING:
-    from mesos_py.security.known_masters import MasterList
-
 _ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
 # This prefix keeps a signature that was made for another purpose from being valid here.
 _PURPOSE: Final = b"mesos-py master list\n"
 
 
-def sign(masters: MasterList, issuer: certificates.KeyPair) -> SignedMasterList:
-    """Sign a list with a master's intermediate CA."""
-    content = json.dumps(masters._asdict())
+def sign(masters: Mapping[str, object], issuer: certificates.KeyPair) -> SignedMasterList:
+    """Sign the fields of a `MasterList` with a master's intermediate CA."""
+    content = json.dumps(masters)
     return SignedMasterList(
         content=content,
         issuer=issuer.certificate.public_bytes(serialization.Encoding.DER),

@@ -27,12 +27,12 @@ class Client:
 
     def signed(self, hosts="m1 m2 m3", cluster="prod", issuer=None):
         masters = MasterList(cluster, hosts.split(), ["public"], 5060, 5050)
-        return master_list.sign(masters, issuer or self.issuer)
+        return master_list.sign(masters._asdict(), issuer or self.issuer)
 
     def receive(self, signed):
         """Pass a leader's list to a new client, and return the next client's default master."""
         identity = Identity.from_directory(self.directory)
-        KnownMasters.of(identity.defaults.master).learn(signed, identity)
+        KnownMasters.of(identity.defaults.master).learn(signed, identity.tls)
         return Defaults.from_directory(self.directory).master
 
     def configure(self, master):

@@ -144,6 +144,6 @@ def test_version_1_security_directory_is_fully_readable_and_can_be_rotated(tmp_p
 
 
 def test_security_directory_in_a_newer_format_is_refused(security, tmp_path):
-    (tmp_path / "s/ca/state.json").write_text('{"format": 5}')
+    (tmp_path / "s/ca/state.json").write_text('{"format": 6}')
     with pytest.raises(InvalidValue, match="newer than this release"):
         Authority(tmp_path / "s")
