@@ -66,6 +66,8 @@ class Api(Generic[Call, Event]):
     headers: Mapping[str, str] = field(default_factory=dict)
     # If true, calls have no default timeout.
     patient: bool = False
+    # Returns the TLS context for the next request, so that a renewed certificate takes effect.
+    context: Callable[[], ssl.SSLContext | None] = lambda: None
 
 
 class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
@@ -216,6 +218,7 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
             data=body if len(body) <= _LARGE_BODY_BYTES else io.BytesIO(body),
             headers={**self._headers, **headers},
             allow_redirects=False,
+            ssl=self._api.context() or True,
             timeout=aiohttp.ClientTimeout(total=within_s),
         )
 

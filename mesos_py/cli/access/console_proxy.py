@@ -99,6 +99,8 @@ class ConsoleProxy:
             headers={e: request.headers[e] for e in _REQUEST_HEADERS if e in request.headers},
             data=await request.read() or None,
             allow_redirects=False,
+            # Connections are pooled by context, so a renewed certificate gets new connections.
+            ssl=self._relay.master.identity.ssl_context() or True,
             skip_auto_headers=["Accept-Encoding"],
         ) as reply:
             # Either answer would send the browser to the leader's own address.
