@@ -101,17 +101,19 @@ class Console:
 
     Attributes:
         find_masters: Returns the HTTP addresses of all masters.
+        site_port: The port on which all masters serve the site's own certificate, if any.
     """
 
     def __init__(self, leader_state: LeaderState, body: BodyReader, guard: Guard) -> None:
         self.find_masters: Callable[[], Awaitable[list[Address]]] = _no_masters
+        self.site_port: int | None = None
         self._leader_state = leader_state
         self._body = body
         self._cache = Cache()
         self._downloads = Downloads(guard)
         self._history = history.History()
         self._term: OperatorService | None = None
-        self._masters: list[str] = []
+        self._masters: list[Address] = []
         self._is_watched = False
         self._editing = asyncio.Lock()
         self._pages = {
@@ -153,7 +155,7 @@ class Console:
     async def _refresh_masters(self) -> None:
         with contextlib.suppress(TimeoutError, MesosPyError):
             async with asyncio.timeout(1.0):
-                self._masters = [str(each) for each in await self.find_masters()]
+                self._masters = await self.find_masters()
 
     def _current(self) -> OperatorService | None:
         """Return the operator service of the current term, forgetting the previous term."""
@@ -163,11 +165,17 @@ class Console:
             self._cache.clear()
         return operator
 
-    def _require_term(self) -> OperatorService:
+    def _for_browser(self, request: web.Request, master: Address) -> Address:
+        """Return a master's address, so that a browser stays with the site's certificate."""
+        port = request.get_extra_info("sockname", ("", 0))[1]
+        return Address(master.host, port) if port == self.site_port else master
+
+    def _require_term(self, request: web.Request) -> OperatorService:
         if (operator := self._current()) is not None:
             return operator
         # A redirect would cross origins, which a script cannot follow.
         leader = self._leader_state.other_leader_http()
+        leader = leader and self._for_browser(request, leader)
         text = "no leader is elected" if leader is None else f"the leader is {leader}"
         raise HttpRefusal(503, text, {LEADER_HEADER: str(leader or "")})
 
@@ -186,13 +194,13 @@ class Console:
             raise HttpRefusal(302, "the web console is at /ui/", {"Location": "ui/"})
         leader = self._leader_state.other_leader_http()
         if not name and leader is not None and self._leader_state.operator is None:
-            raise redirect(leader, "/ui/")
+            raise redirect(self._for_browser(request, leader), "/ui/")
         return assets.serve(request, name or "index.html")
 
     async def _download(self, request: web.Request) -> web.StreamResponse:
         if request.method != "GET":
             raise not_allowed(request.method, "GET")
-        return await self._downloads.stream(request, self._require_term())
+        return await self._downloads.stream(request, self._require_term(request))
 
     # --- API -------------------------------------------------------------------------------------
 
@@ -215,9 +223,14 @@ class Console:
         if request.method != (method := "POST" if name in posts else "GET"):
             raise not_allowed(request.method, method)
         body = await self._body(request) if name in posts else b""
-        operator, view = self._require_term(), Visibility(caller)
+        operator, view = self._require_term(request), Visibility(caller)
         query = Query(name, request.query, operator, view, self._cache, self._leader_state.jobs)
-        return await (posts[name](query, body) if name in posts else self._pages[name](query))
+        page = await (posts[name](query, body) if name in posts else self._pages[name](query))
+        if name == "session":
+            own = self._leader_state.own_http
+            page["leader"] = str(own and self._for_browser(request, own))
+            page["masters"] = [str(self._for_browser(request, each)) for each in self._masters]
+        return page
 
     async def _ticket(self, query: Query) -> Json:
         # Check that the file is readable now, because the page cannot see why a download fails.
@@ -244,9 +257,7 @@ class Console:
             "has_gpus": bool(c.ledger.cluster_total().get("gpus")),
             "cluster": query.operator.master.flags.get("cluster", ""),
             "version": VERSION,
-            "leader": str(self._leader_state.own_http),
             "elected": query.operator.master.term_info.elected_wall_s,
-            "masters": self._masters,
             "jobs": query.jobs is not None and query.jobs.enabled,
             "registry_warning": "; also, ".join(
                 filter(None, (c.identity.warning, self._leader_state.unused_registry()))

@@ -29,6 +29,7 @@ from mesos_py.http.libprocess.receiver import Handler, IsTrusted, Receiver
 from mesos_py.http.media import RECORDIO
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.tls.listener import TlsListener
+from mesos_py.security.tls.server import ServerTls
 from mesos_py.telemetry import logs
 
 log = logs.get("http")
@@ -182,18 +183,22 @@ class HttpServer:
             **SERVER_OPTIONS,
         )
         await runner.setup()
+        self.port = await self.add_port(ip, port, flag)
+        return self.port
+
+    async def add_port(self, ip: str, port: int, flag: str, tls: ServerTls | None = None) -> int:
+        """Listen on a further port, optionally with another certificate. Raises PortInUse."""
         try:
             for address in listen_addresses(ip):
-                port = await self._listen(address, port)
+                port = await self._listen(address, port, tls)
         except OSError as error:
             await self.close()
             reason = os.strerror(error.errno) if error.errno and error.errno > 0 else str(error)
             text = f"{flag}: {ip}:{port} cannot be bound: {reason}"
             raise PortInUse(text, ip=ip, port=port) from None
-        self.port = port
-        return self.port
+        return port
 
-    async def _listen(self, address: str, port: int) -> int:
+    async def _listen(self, address: str, port: int, tls: ServerTls | None) -> int:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         listening = socket.create_server((address, port), family=family, backlog=_BACKLOG)
         # Accepted sockets inherit this. asyncio skips sockets created with protocol 0.
@@ -201,7 +206,7 @@ class HttpServer:
         if self._limits.silence_s:
             keepalive.bound(listening, self._limits.silence_s)
         if self.guard.tls is not None:
-            self._listening.append(TlsListener(listening, self._accept, self.guard))
+            self._listening.append(TlsListener(listening, self._accept, self.guard, tls))
         else:
             loop = asyncio.get_running_loop()
             self._listening.append(await loop.create_server(self._accept, sock=listening))

@@ -40,6 +40,7 @@ class TlsFiles:
     ca: Path | None = None
     cert: Path | None = None
     key: Path | None = None
+    may_be_expired: bool = False
 
 
 def read_pem(field: str, path: Path) -> bytes:
@@ -82,7 +83,8 @@ class Tls:
         self.hosts = certificates.hosts_of(self.chain[0]) if self.chain else ()
         latest = sorted(authorities, key=lambda each: each.not_valid_after_utc)[-1:]
         path = self.trust.path(self.chain) if self.chain else None
-        self._require_current([*latest, *(path or self.chain[:1])])
+        if not files.may_be_expired:
+            self._require_current([*latest, *(path or self.chain[:1])])
         needed = path or [*latest, *self.chain]
         # The earliest expiry time of the certificate and the CAs in its chain.
         self.expires_s = chains.expiry_s(needed) if needed else float("inf")

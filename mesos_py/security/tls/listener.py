@@ -17,6 +17,7 @@ from typing import Final
 from mesos_py.base.address import Address
 from mesos_py.security.guard import Guard
 from mesos_py.security.tls import tls_errors
+from mesos_py.security.tls.server import ServerTls
 from mesos_py.telemetry import logs
 
 log = logs.get("security")
@@ -49,11 +50,13 @@ class TlsListener:
         listening: socket.socket,
         factory: Callable[[], asyncio.Protocol],
         guard: Guard,
+        tls: ServerTls | None = None,
     ) -> None:
+        """Start listening, with the certificate of `tls` or else that of `guard`."""
         assert guard.tls is not None
         self._socket = listening
         self._factory = factory
-        self._guard, self._tls = guard, guard.tls
+        self._guard, self._tls = guard, tls or guard.tls
         self._loop = asyncio.get_running_loop()
         self._handshakes: dict[asyncio.Task[None], None] = {}
         self._retry: asyncio.TimerHandle | None = None

@@ -67,7 +67,7 @@ class ServerTls:
             raise HostNotReady(KEY_FIELD, str(key), "is readable by all users; run chmod o-r on it")
         if self._serves_grpc:
             self_check.check_grpc_key(tls)
-        if tls.chain:
+        if tls.chain and not self._files.may_be_expired:
             self_check.check_handshake(tls)
         http = ssl.CERT_REQUIRED if self._require == "always" else ssl.CERT_OPTIONAL
         # grpcio cannot ask for an optional certificate, and both gRPC servers must behave alike.
