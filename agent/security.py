@@ -17,6 +17,7 @@ from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_f
 from mesos_py.security.guard import Guard, Realm, operator_realms
 from mesos_py.security.identity import Identity, parse_credential
 from mesos_py.security.known_masters import KnownMasters
+from mesos_py.security.logins import lookup
 from mesos_py.security.reloading import is_world_readable, json_setting
 from mesos_py.security.tls.contexts import CA_FIELD, CERT_FIELD, KEY_FIELD, read_pem
 
@@ -51,6 +52,12 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         group=GROUP,
         help="HTTP addresses (host:port) of the masters that renew a certificate from "
         "`mesos-py setup agent`",
+    )
+    login_socket: Path = flag(
+        lookup.SOCKET,
+        kind=config.path,
+        group=GROUP,
+        help="Where Unix accounts log in, if the policy names this agent as a login host",
     )
     http_credentials: str | None = flag(
         None,
@@ -147,6 +154,8 @@ def warnings_of(flags: AgentSecurityFlags, ip: str, *, switch_user: bool) -> lis
         found.append(f"without {', '.join(unprotected)}, those callers need no login")
     if flags.allow_tokenless_executors and not flags.authenticate_http_executors:
         found.append("--allow-tokenless-executors needs --authenticate-http-executors")
+    if flags.login_socket != lookup.SOCKET and not flags.renew_from:
+        found.append("--login-socket is unused without --renew-from")
     credential = (flags.credential or "{").removeprefix("file://")
     if not credential.lstrip().startswith("{") and is_world_readable(Path(credential)):
         found.append(f"--credential: {credential} is readable by all users")

@@ -45,7 +45,7 @@ from master.registry.restoring import SettledStorage
 from master.registry.sqlite import SqliteStorage
 from master.relay.flags import stream_limit
 from master.relay.service import RelayService
-from master.security import make_guard
+from master.security import console_tls, make_guard
 from master.term import ALLOCATORS, Term, TermContext, make_allocator
 from master.uploads import pins
 from master.uploads.copying import Copier
@@ -494,6 +494,9 @@ class MasterDaemon:
         server.starting = asyncio.get_running_loop().create_future()
         self.http_port = await server.server.start(flags.ip, flags.http_port)
         stack.push_async_callback(server.server.close)
+        if (site := console_tls(flags, self._guard)) is not None:
+            server.console.site_port = flags.console_port
+            await server.server.add_port(flags.ip, flags.console_port, "console-port", site)
         advertised = flags.advertise_http_port or self.http_port
         self._leader_state.own_http = Address(self._hostname, advertised)
         return server
@@ -503,6 +506,7 @@ class MasterDaemon:
         if (issuing := self._issuing) is None:
             return
         from master.api.http.certificates import CertificatesApi
+        from master.api.http.logins import LoginsApi
 
         def led_cluster() -> Cluster | None:
             term = self._leadership.term if self._leadership is not None else None
@@ -510,6 +514,7 @@ class MasterDaemon:
 
         issuing.guard = self._guard
         CertificatesApi(http.server, self._policy, issuing.issuer, led_cluster).add_to(http.routes)
+        LoginsApi(http.server, self._leader_state, issuing.issuer).add_to(http.routes)
         _run_in_background(stack, issuing.renewal.run(self._guard))
 
     async def _serve_metrics(self, stack: contextlib.AsyncExitStack, stats: MasterMetrics) -> None:

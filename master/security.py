@@ -8,9 +8,12 @@ from pathlib import Path
 from mesos_py.config import flags as config
 from mesos_py.config.flags import flag
 from mesos_py.config.types import json_or_path
+from mesos_py.errors import InvalidValue
 from mesos_py.security.exposure import exposure_warning
 from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_flag
 from mesos_py.security.guard import REALM_FLAGS, Guard, Realm, operator_realms
+from mesos_py.security.tls.contexts import KEY_FIELD, TlsFiles
+from mesos_py.security.tls.server import ServerTls
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,6 +73,22 @@ class MasterSecurityFlags(DaemonSecurityFlags):
         group=GROUP,
         help="Validity of the certificates that the issuer signs",
     )
+    console_cert_file: Path | None = flag(
+        None,
+        kind=config.path,
+        group=GROUP,
+        help="PEM certificate chain from a CA that browsers trust, to serve on console-port",
+    )
+    console_key_file: Path | None = flag(
+        None, kind=config.path, group=GROUP, help="PEM key of console-cert-file"
+    )
+    console_port: int = flag(
+        5443,
+        kind=config.integer,
+        check=config.between(1, 65535),
+        group=GROUP,
+        help="HTTPS port for browsers, the same on all masters. Requires console-cert-file",
+    )
     rate_limits: str | None = flag(
         None,
         kind=json_or_path,
@@ -92,6 +111,27 @@ def realms_of(flags: MasterSecurityFlags) -> set[Realm]:
 def make_guard(flags: MasterSecurityFlags) -> Guard:
     """Load the security settings. Raises InvalidValue."""
     return Guard(flags, realms_of(flags), flags.credentials, "mesos-master")
+
+
+def console_tls(flags: MasterSecurityFlags, guard: Guard) -> ServerTls | None:
+    """Load the site's certificate for browsers, if one is set. Raises InvalidValue."""
+    cert, key = flags.console_cert_file, flags.console_key_file
+    if cert is None and key is None and flags.console_port == MasterSecurityFlags.console_port:
+        return None
+    if cert is None or key is None:
+        missing = "--console-key-file" if cert else "--console-cert-file"
+        raise InvalidValue(missing, "", "is required by the other --console-* settings")
+    if guard.tls is None or flags.tls_require_client_cert == "always":
+        reason = "requires --security-dir, without --tls-require-client-cert always"
+        raise InvalidValue("--console-cert-file", str(cert), reason)
+    try:
+        # An expired certificate for browsers must not keep the whole cluster from starting.
+        tls = ServerTls(TlsFiles(None, cert, key, may_be_expired=True))
+    except InvalidValue as error:
+        field = "--console-key-file" if error.field == KEY_FIELD else "--console-cert-file"
+        raise type(error)(field, error.value, error.reason) from None
+    guard.watch(tls.source)
+    return tls
 
 
 def warnings_of(flags: MasterSecurityFlags, ip: str) -> list[str]:

@@ -109,7 +109,7 @@ class OperatorClient:
         election_timeout_s: float = 0.0,
         identity: Identity | None = None,
     ) -> None:
-        self.identity = identity or Identity.from_environment()
+        self.identity = identity or Identity.from_environment(master=master)
         if master is None:
             master = default_master(self.identity.defaults)
         self._masters = parse_where(master, identity=self.identity)

@@ -194,7 +194,7 @@ class MesosCluster(SpecCluster):
             Refused: The master rejected the framework or the upload.
         """
         settings.reject_arguments(unsupported)
-        identity = identity or Identity.from_environment()
+        identity = identity or Identity.from_environment(master=master)
         self._private = is_secure(identity)
         sizing = partial(
             Sizing.of,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import getpass
 import sys
 import threading
 import time
@@ -25,7 +26,7 @@ from mesos_py.config import textfiles
 from mesos_py.constraints import can_run
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from mesos_py.pools.pool_scheduler import PoolScheduler
-from mesos_py.security.defaults import default_master, default_user
+from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 from mesos_py.v1.types_pb2 import ContainerInfo
@@ -109,7 +110,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
         self._out_of_memory = out_of_memory
         framework = FrameworkInfo(
             name=name,
-            user=user or identity.defaults.user or default_user(),
+            user=user or identity.defaults.user or getpass.getuser(),
             roles=[role],
             failover_timeout=_FAILOVER_S,
             checkpoint=True,

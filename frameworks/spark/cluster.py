@@ -80,7 +80,7 @@ class SparkCluster:
         `warn` is called on any thread with a line for the applications' users.
         """
         self._warn = warn
-        identity = Identity.from_environment()
+        identity = Identity.from_environment(master=options.master)
         self._private = is_secure(identity)
         self._spark = spark
         self._options = options

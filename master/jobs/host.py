@@ -296,6 +296,8 @@ class JobHost:
             start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
         if (acls := self._guard.policy.authorizer) is not self._sent_acls:
             self._sent_acls, message.acls = acls, dump_acls(acls)
+            for name, groups in acls.admission.accounts.items():
+                message.accounts.add(name=name, groups=groups)
         rewind.fill(self._cluster, message)
         self._sent_hold = message.hold
         self._streams.fill(message)

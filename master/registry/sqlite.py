@@ -35,7 +35,7 @@ log = logs.get("master.registry")
 
 NAME: Final = "registry.sqlite"
 # Schema version. Adding fields to records does not require a new one.
-FORMAT: Final = 7
+FORMAT: Final = 8
 # "mprg"; distinguishes a registry from other SQLite files.
 _APPLICATION_ID: Final = 0x6D707267
 # Busy timeout. Normally only a backup locks the file.

@@ -56,7 +56,7 @@ from mesos_py.v1.registry_pb2 import Head
 log = logs.get("master.registry")
 
 # Layout version. Adding fields to records does not require a new one.
-FORMAT: Final = 7
+FORMAT: Final = 8
 # The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16

@@ -73,7 +73,13 @@ def _identity_master() -> str | None:
 
 def _resolve_master(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     # Do not use click's `default`. It yields a plain string, which counts as an explicit address.
-    return _identity_master() if value is None else expand_file_uri(ctx, param, value)
+    if value is None:
+        return _identity_master()
+    if master := expand_file_uri(ctx, param, value):
+        from mesos_py.security.logins.lookup import talking_to
+
+        ctx.with_resource(talking_to(master))
+    return master
 
 
 def _identity_role() -> str:

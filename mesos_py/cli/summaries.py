@@ -21,6 +21,8 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "forward": "Make the ports of a task local.",
     },
     "Inspection": {
+        "login": "Log in with your Unix account, from any machine with SSH access.",
+        "logout": "Remove the login from this machine.",
         "console": "Open the web console, already logged in.",
         "queue": "List running and waiting work, and what is free.",
         "tasks": "List active tasks, or all tasks with --all.",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import getpass
 import itertools
 import os
 import time
@@ -32,7 +33,7 @@ from mesos_py.futures.settings import (
     seconds,
     variables,
 )
-from mesos_py.security.defaults import default_master, default_user
+from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.uploads import Upload
 
@@ -147,7 +148,7 @@ class ClusterExecutor(Executor):
             max_tasks_per_child = positive("max_tasks_per_child", max_tasks_per_child)
         if preemptible is None:
             preemptible = self._options.rerun
-        identity = identity or Identity.from_environment()
+        identity = identity or Identity.from_environment(master=master)
         count = DEFAULT_MAX_WORKERS if max_workers is None else max_workers
         # Dask and other libraries read this attribute of the standard executors.
         self._max_workers = positive("max_workers", count, MAX_WORKERS)
@@ -156,7 +157,7 @@ class ClusterExecutor(Executor):
             identity=identity,
             name=fields.name("name", name),
             role=(identity.defaults.role or "*") if role is None else fields.name("role", role),
-            user=fields.name("user", user or identity.defaults.user or default_user()),
+            user=fields.name("user", user or identity.defaults.user or getpass.getuser()),
             max_workers=self._max_workers,
             preemptible=fields.boolean("preemptible", preemptible),
             idle_timeout_s=seconds("idle_timeout", idle_timeout),

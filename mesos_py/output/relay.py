@@ -40,7 +40,7 @@ class Relay:
     """An async operator client that follows the leader. Use from one event loop, then `close`."""
 
     def __init__(self, master: str) -> None:
-        self._identity = Identity.from_environment()
+        self._identity = Identity.from_environment(master=master)
         self._metadata = self._identity.metadata()
         self._detector = parse_master(master, identity=self._identity)
         self._channels: dict[tuple[Address, object], grpc.aio.Channel] = {}

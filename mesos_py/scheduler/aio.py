@@ -106,7 +106,9 @@ class SchedulerClient(SchedulerCalls):
         if connect_timeout_s is not None:
             validation.seconds("connect_timeout_s", connect_timeout_s)
         validation.seconds("election_timeout_s", election_timeout_s)
-        identity = identity or Identity.from_environment()
+        identity = identity or Identity.from_environment(
+            master=master if isinstance(master, str) else None
+        )
         if master is None:
             master = default_master(identity.defaults)
         shared = _session(

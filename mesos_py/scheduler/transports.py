@@ -124,7 +124,7 @@ class HttpLine(Line):
         http = address.http if isinstance(address, MasterAddress) else None
         self._address = http or address
         identity = identity or Identity()
-        self._scheme = identity.scheme
+        self._scheme, self._context = identity.scheme, identity.ssl_context
         self._headers = {**identity.headers(), **headers}
         self._connections = exchange.Connections(f"mesos-py/{VERSION}", identity.ssl_context())
 
@@ -140,6 +140,7 @@ class HttpLine(Line):
             refused=_refused,
             ends=lambda call: call.type == pb.Call.TEARDOWN,
             headers=self._headers,
+            context=self._context,
         )
         return HttpConversation(
             self._connections.http,
@@ -173,7 +174,9 @@ def parse(master: str | Detector, identity: Identity | None = None) -> tuple[Det
     transport uses TLS if `identity` does, which defaults to the environment's. Raises InvalidValue,
     with credentials masked.
     """
-    identity = identity or Identity.from_environment()
+    identity = identity or Identity.from_environment(
+        master=master if isinstance(master, str) else None
+    )
     if not isinstance(master, str):
         return master, RpcDial(master, identity)
     text = master.strip()

@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 from mesos_py.errors import Unauthenticated
 from mesos_py.security.caller import Login, PathEntry
+from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.names import account_of
 from mesos_py.security.tokens import TokenEntry, digest_of
 
 _INVALID: Final = "Authorization: has invalid credentials"
@@ -45,6 +47,7 @@ class Authenticator:
     revocations: frozenset[tuple[str, int]] = frozenset()
     # A digest of the subject and public key (`PathEntry.key`) of each trusted CA.
     authorities: frozenset[bytes] = frozenset()
+    admission: Admission = field(default_factory=Admission)
 
     def login(
         self,
@@ -112,7 +115,18 @@ class Authenticator:
         uses_secret = login.method in ("basic", "cram-md5")
         if uses_secret and self.secrets.get(login.principal or "") != login.digest:
             return "the secret was changed or removed"
-        return None
+        account = account_of(login.principal)
+        return None if account is None else self.admission.refusal(account)
+
+    def why_ended(self, login: Login, now_s: float) -> str | None:
+        """Return why an open stream must end, or None if it may go on.
+
+        Like an SSH session, the stream of a Unix account outlasts its short-lived certificate.
+        Otherwise the expiry would end shells and attached work every day.
+        """
+        if login.method == "certificate" and account_of(login.principal) is not None:
+            login = login._replace(expires_s=float("inf"))
+        return self.why_invalid(login, now_s)
 
     def _why_untrusted(self, path: tuple[PathEntry, ...]) -> str | None:
         is_trusted = False

@@ -5,6 +5,7 @@ The values come from `defaults.json` in the client's identity directory. They gr
 
 from __future__ import annotations
 
+import contextlib
 import getpass
 import json
 import os
@@ -16,9 +17,10 @@ from mesos_py.base import master_address
 from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields, textfiles
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, Refused, Unavailable
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.security.known_masters import KnownMasters
+from mesos_py.security.logins import lookup
 
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
@@ -49,9 +51,15 @@ class Defaults(NamedTuple):
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str] | None = None) -> Defaults:
-        """Read the defaults of the identity in MESOS_PY_IDENTITY. Raises InvalidValue."""
-        directory = (os.environ if environ is None else environ).get(IDENTITY_VARIABLE)
-        return cls.from_directory(Path(directory)) if directory else cls()
+        """Read the defaults of MESOS_PY_IDENTITY, or else of the login. Raises InvalidValue."""
+        environ = os.environ if environ is None else environ
+        if directory := environ.get(IDENTITY_VARIABLE):
+            return cls.from_directory(Path(directory))
+        # Loading the identity reports a failed login. Work that needs no cluster goes on.
+        with contextlib.suppress(Refused, Unavailable):
+            if (login := lookup.find(environ)) is not None:
+                return cls.from_directory(login.directory)
+        return cls()
 
     def as_dict(self) -> dict[str, str]:
         """Return the values that are set."""
@@ -106,6 +114,8 @@ def default_master(defaults: Defaults | None = None, fallback: str = LOCAL_MASTE
     """
     if given := os.environ.get(MASTER_VARIABLE):
         return textfiles.expand_file_uri(MASTER_VARIABLE, given)
+    if defaults is None:
+        lookup.find(os.environ)  # Report a failed login, instead of trying `fallback`.
     return (defaults or Defaults.from_environment()).master or fallback
 
 

@@ -196,6 +196,7 @@ class Guard:
             keys=secrets,
             revocations=rules.revocations.entries,
             authorities=self.tls.current.trust.keys if self.tls else frozenset(),
+            admission=rules.authorizer.admission,
         )
 
     def why_invalid_under(self, rules: Rules, caller: Caller) -> str | None:
@@ -374,8 +375,8 @@ class Guard:
         self._listeners.append(listener)
 
     def _end_invalid_sessions(self, now_s: float) -> None:
-        why_invalid = self._authenticator.why_invalid
-        for login, reason in self._sessions.end_invalid(lambda each: why_invalid(each, now_s)):
+        why_ended = self._authenticator.why_ended
+        for login, reason in self._sessions.end_invalid(lambda each: why_ended(each, now_s)):
             log.warning("closing sessions", principal=login.principal, why=reason)
             self.reject("", reason, login.principal)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
+from mesos_py.security.logins import lookup
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import libprocess
 from mesos_py.security.tls.contexts import Tls, TlsFiles
@@ -19,14 +20,13 @@ from mesos_py.telemetry import logs
 if TYPE_CHECKING:
     import ssl
 
+    from mesos_py.security.logins.store import StoredLogin
+
 log = logs.get("security")
 
 VARIABLE: Final = IDENTITY_VARIABLE
 # Everything that `Identity.from_environment` reads, apart from LIBPROCESS_SSL_*.
-VARIABLES: Final = frozenset(
-    f"MESOS_PY_{name}"
-    for name in ("IDENTITY", "CA_FILE", "CERT_FILE", "KEY_FILE", "TOKEN", "CREDENTIAL_FILE")
-)
+VARIABLES: Final = lookup.CREDENTIAL_VARIABLES
 # The files of an identity directory. Each is optional.
 CA_FILE: Final = "ca.pem"
 CERT_FILE: Final = "cert.pem"
@@ -69,6 +69,7 @@ class Identity:
         files = TlsFiles(*(each and each.absolute() for each in paths))
         self.defaults = Defaults()
         self._tls: Reloadable[Tls] | None = None
+        self._login: StoredLogin | None = None
         # A server's guard reloads the files itself.
         self._reloads = True
         if use_tls or any(paths):
@@ -93,14 +94,22 @@ class Identity:
         return identity
 
     @classmethod
-    def from_environment(cls, environ: Mapping[str, str] | None = None) -> Identity:
+    def from_environment(
+        cls, environ: Mapping[str, str] | None = None, *, master: str | None = None
+    ) -> Identity:
         """Load the identity that the environment describes, which may be anonymous.
 
         MESOS_PY_IDENTITY names a directory. MESOS_PY_CA_FILE, MESOS_PY_CERT_FILE,
         MESOS_PY_KEY_FILE, MESOS_PY_TOKEN and MESOS_PY_CREDENTIAL_FILE override its parts. Without
-        any of them, the LIBPROCESS_SSL_* variables apply. Raises InvalidValue.
+        any of them, the LIBPROCESS_SSL_* variables apply, or else the user's Unix login, unless
+        `master` or MESOS_PY_MASTER names another cluster. Raises InvalidValue, or Refused or
+        Unavailable if the login has expired and cannot be renewed.
         """
         environ = os.environ if environ is None else environ
+        if (login := lookup.find(environ, master)) is not None:
+            identity = cls.from_directory(login.directory)
+            identity._login = login
+            return identity
         files = _files_in(Path(environ[VARIABLE])) if environ.get(VARIABLE) else {}
         token = environ.get("MESOS_PY_TOKEN", "").strip() or None
         if token or environ.get("MESOS_PY_CREDENTIAL_FILE"):
@@ -117,7 +126,8 @@ class Identity:
                 if given := (flags or {}).get(f"tls-{Path(name).stem}-file"):
                     files[name] = Path(given)
         identity = cls._from_files(files, token, use_tls=use_tls)
-        identity.defaults = Defaults.from_environment(environ)
+        if environ.get(VARIABLE):
+            identity.defaults = Defaults.from_environment(environ)
         return identity
 
     @classmethod
@@ -161,6 +171,11 @@ class Identity:
         return identity
 
     @property
+    def renews(self) -> bool:
+        """Whether this is a Unix login, which renews its own certificate."""
+        return self._login is not None
+
+    @property
     def uses_tls(self) -> bool:
         return self._tls is not None
 
@@ -173,6 +188,9 @@ class Identity:
         """Return the current certificates, or None without TLS."""
         if self._tls is None:
             return None
+        if self._login is not None:
+            # A program that is reconnecting keeps trying, and recovers after `mesos-py login`.
+            self._login.keep_current(must_succeed=False)
         if self._reloads:
             self._tls.refresh()
         return self._tls.value

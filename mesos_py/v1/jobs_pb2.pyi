@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from mesos_py.v1 import registry_pb2 as _registry_pb2
+from mesos_py.v1 import security_pb2 as _security_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -367,6 +368,7 @@ class Input(_message.Message):
     REPORTED_FIELD_NUMBER: _builtins.int
     TIME_LIMITS_FIELD_NUMBER: _builtins.int
     GPU_BOUNDS_FIELD_NUMBER: _builtins.int
+    ACCOUNTS_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
@@ -401,6 +403,10 @@ class Input(_message.Message):
     def gpu_bounds(self) -> _containers.RepeatedCompositeFieldContainer[Global___Input.GpuBound]:
         """Set if one of the requests may need the default size of a GPU task."""
 
+    @_builtins.property
+    def accounts(self) -> _containers.RepeatedCompositeFieldContainer[_security_pb2.Account]:
+        """Sent with `acls`."""
+
     def __init__(
         self,
         *,
@@ -415,10 +421,11 @@ class Input(_message.Message):
         reported: _abc.Iterable[Global___Input.Reported] | None = ...,
         time_limits: _abc.Mapping[_builtins.str, _types_pb2.TimeLimits] | None = ...,
         gpu_bounds: _abc.Iterable[Global___Input.GpuBound] | None = ...,
+        accounts: _abc.Iterable[_security_pb2.Account] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/security.proto\x12\x14mesos_py.v1.security\x1a\x17mesos_py/v1/types.proto\"[\n\x06Policy\x12\x0c\n\x04\x61\x63ls\x18\x01 \x01(\t\x12\x0e\n\x06tokens\x18\x02 \x01(\t\x12\x0b\n\x03\x63rl\x18\x03 \x01(\t\x12\x17\n\nif_version\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_if_version\"s\n\x08Revision\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0e\n\x06packed\x18\x02 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t\x12&\n\x07\x61pplied\x18\x05 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\":\n\x06Status\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\"\xa8\x01\n\x07Summary\x12\x30\n\x08revision\x18\x01 \x01(\x0b\x32\x1e.mesos_py.v1.security.Revision\x12,\n\x06leader\x18\x02 \x01(\x0b\x32\x1c.mesos_py.v1.security.Status\x12\x0f\n\x07\x63hanged\x18\x03 \x03(\t\x12,\n\x06policy\x18\x04 \x01(\x0b\x32\x1c.mesos_py.v1.security.Policyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/security.proto\x12\x14mesos_py.v1.security\x1a\x17mesos_py/v1/types.proto\"[\n\x06Policy\x12\x0c\n\x04\x61\x63ls\x18\x01 \x01(\t\x12\x0e\n\x06tokens\x18\x02 \x01(\t\x12\x0b\n\x03\x63rl\x18\x03 \x01(\t\x12\x17\n\nif_version\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_if_version\"\xa4\x01\n\x08Revision\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0e\n\x06packed\x18\x02 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x04 \x01(\t\x12&\n\x07\x61pplied\x18\x05 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12/\n\x08\x61\x63\x63ounts\x18\x06 \x03(\x0b\x32\x1d.mesos_py.v1.security.Account\"5\n\x07\x41\x63\x63ount\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06groups\x18\x02 \x03(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\":\n\x06Status\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\"\xa8\x01\n\x07Summary\x12\x30\n\x08revision\x18\x01 \x01(\x0b\x32\x1e.mesos_py.v1.security.Revision\x12,\n\x06leader\x18\x02 \x01(\x0b\x32\x1c.mesos_py.v1.security.Status\x12\x0f\n\x07\x63hanged\x18\x03 \x03(\t\x12,\n\x06policy\x18\x04 \x01(\x0b\x32\x1c.mesos_py.v1.security.Policyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,10 +34,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_POLICY']._serialized_start=77
   _globals['_POLICY']._serialized_end=168
-  _globals['_REVISION']._serialized_start=170
-  _globals['_REVISION']._serialized_end=285
-  _globals['_STATUS']._serialized_start=287
-  _globals['_STATUS']._serialized_end=345
-  _globals['_SUMMARY']._serialized_start=348
-  _globals['_SUMMARY']._serialized_end=516
+  _globals['_REVISION']._serialized_start=171
+  _globals['_REVISION']._serialized_end=335
+  _globals['_ACCOUNT']._serialized_start=337
+  _globals['_ACCOUNT']._serialized_end=390
+  _globals['_STATUS']._serialized_start=392
+  _globals['_STATUS']._serialized_end=450
+  _globals['_SUMMARY']._serialized_start=453
+  _globals['_SUMMARY']._serialized_end=621
 # @@protoc_insertion_point(module_scope)

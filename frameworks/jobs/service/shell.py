@@ -20,6 +20,7 @@ from mesos_py.model.job_requests import AFTER, PREFIX, error_response
 from mesos_py.notifications.channels import parse_channels
 from mesos_py.resources.gpus import Bound
 from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.authorization.authorizer import with_accounts
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2
@@ -66,7 +67,9 @@ class Shell:
         """Pass one batch of events and requests to the scheduler, and return its output."""
         output = Output(round=message.round)
         if message.acls:
-            self._policy.authorizer = parse_acls(message.acls, "the master")
+            accounts = {each.name: tuple(each.groups) for each in message.accounts}
+            acls = parse_acls(message.acls, "the master")
+            self._policy.authorizer = with_accounts(acls, accounts)
             self._acl_changes += 1
         # Send before handling any input, while all notifications in the outbox are durable.
         self._core.read_clock()

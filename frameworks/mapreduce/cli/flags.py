@@ -155,7 +155,7 @@ def options_of(flags: TrackerFlags, identity: Identity | None = None) -> Tracker
             rack_attribute=flags.rack_attribute,
             failover_s=flags.failover_s,
             worker_python=flags.worker_python or sys.executable,
-            identity=identity or Identity.from_environment(),
+            identity=identity or Identity.from_environment(master=flags.master),
         )
     except InvalidValue as error:
         raise InvalidValue(

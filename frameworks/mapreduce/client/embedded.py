@@ -17,7 +17,7 @@ from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InternalError, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.formats import UnsupportedFormat
 from mesos_py.operator import OperatorClient
-from mesos_py.security.defaults import Defaults
+from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 from mesos_py.v1.operator_pb2 import Call
 
@@ -44,13 +44,15 @@ class EmbeddedClient(Client):
         """Start the tracker. Raises MasterUnreachable, or any error from loading the state."""
         self._temporary = temporary
         master = target.master or ""
+        identity = Identity.from_environment(master=master)
         options = TrackerOptions(
             master=master,
             state=state,
             role=target.role,
             # The tracker must know the workers' Unix user, to let that user read the state
             # directory.
-            user=Defaults.from_environment().user,
+            user=identity.defaults.user,
+            identity=identity,
             connect_s=CONNECT_S,
         )
         self._tracker = Tracker(options)

@@ -35,7 +35,9 @@ class RemoteClient(Client):
     """A client for one tracker URL, or a comma-separated list of active and standby trackers."""
 
     def __init__(self, urls: str, identity: Identity | None = None) -> None:
-        identity = identity or Identity.from_environment()
+        identity = identity or Identity.from_environment(
+            master=None if "https://" in urls else urls
+        )
         self._hosts = [_endpoint_of(each, identity) for each in urls.split(",") if each.strip()]
         if not self._hosts:
             raise InvalidValue("tracker", urls, "must be a URL such as http://host:port")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import getpass
 import secrets
 import sys
 import threading
@@ -50,7 +51,6 @@ from mesos_py.pools.core.pool import PoolRules
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.pools.task_secrets import add_secrets, is_secure
-from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
@@ -119,14 +119,16 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
         self._python = properties.PYTHON.of(conf) or own
         self._uris = properties.URIS.of(conf)
         prefix = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
-        identity = Identity.from_environment()
+        identity = Identity.from_environment(master=master)
         self.is_secure = is_secure(identity)
         tls = JobCertificate.create(TLS_NAME) if identity.uses_tls else None
         self._link = Link(self._secret, self, tls)
         framework = FrameworkInfo(
             name=name,
-            user=properties.USER.of(conf) or default_user(),
-            roles=[properties.ROLE.of({properties.ROLE.name: default_role(), **conf})],
+            user=properties.USER.of(conf) or identity.defaults.user or getpass.getuser(),
+            roles=[
+                properties.ROLE.of({properties.ROLE.name: identity.defaults.role or "*", **conf})
+            ],
             failover_timeout=_FAILOVER_S,
             checkpoint=True,
         )

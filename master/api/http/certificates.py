@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 from collections.abc import Callable
 
 from aiohttp import web
@@ -16,7 +15,7 @@ from mesos_py.http.error_responses import not_allowed
 from mesos_py.http.server import HttpServer, Routes, as_json
 from mesos_py.security.joining import requests
 from mesos_py.security.joining.client import Reply
-from mesos_py.security.joining.issuer import Approval, Issuer
+from mesos_py.security.joining.issuer import Approval, Issuer, require_own_name
 from mesos_py.security.policy.keeper import PolicyKeeper
 
 
@@ -53,7 +52,9 @@ class CertificatesApi:
             approval = issuer.approve(request)
             if not approval.is_renewal:
                 self._require_free_name(approval, request.host)
-                await _require_resolvable(request.host)
+                addresses = await _resolve(request.host)
+                if not approval.is_named:
+                    require_own_name(request.host, addresses, http.remote or "")
         except (Refused, Conflict) as error:
             guard.reject(http.remote or "", error.message)
             raise
@@ -79,16 +80,14 @@ class CertificatesApi:
             )
 
 
-async def _require_resolvable(host: str) -> None:
-    """Reject a host name that the master cannot resolve, since task logs would be unreachable."""
+async def _resolve(host: str) -> list[str]:
+    """Return a host's addresses. Reject a name without any, as task logs would be unreachable."""
     try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        try:
-            await asyncio.get_running_loop().getaddrinfo(host, None)
-        except OSError as error:
-            reason = (
-                f"does not resolve on the master ({error.strerror}); add the name to DNS, or pass "
-                "the agent's full name or IP address as --name"
-            )
-            raise InvalidValue("host", host, reason) from None
+        found = await asyncio.get_running_loop().getaddrinfo(host, None)
+    except OSError as error:
+        reason = (
+            f"does not resolve on the master ({error.strerror}); add the name to DNS, or pass "
+            "the agent's full name or IP address as --name"
+        )
+        raise InvalidValue("host", host, reason) from None
+    return [str(each[4][0]) for each in found]

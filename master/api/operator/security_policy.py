@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from master.api.operator.durable_changes import DurableChanges
 from master.api.runtime.shell import Shell
 from master.core import security_policy
-from mesos_py.errors import Conflict, MesosPyError
+from master.core.state.registry import MAX_RECORD_BYTES, too_large
+from mesos_py.errors import Conflict, MesosPyError, Unavailable
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
+from mesos_py.security.logins import vouching
 from mesos_py.security.policy import checks, contents
 from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.policy.keeper import PolicyKeeper
@@ -113,6 +115,26 @@ class SecurityPolicyCalls:
         )
         return op.Response(type=op.Response.APPLY_SECURITY_POLICY, apply_security_policy=summary)
 
+    async def record_account(self, report: vouching.Report, caller: Caller) -> None:
+        """Store what a login host reports about an account. Raises MesosPyError."""
+        await self._changes.confirm_lease()
+        while not self._idle.is_set():
+            await self._idle.wait()
+        keeper = self._keeper
+        if self._ended or not keeper.enabled:
+            raise Unavailable("this master is not the leader")
+        accounts = vouching.accept(caller, report, keeper.revision.accounts)
+        if accounts == list(keeper.revision.accounts):
+            return
+        text = keeper.text if keeper.revision.version else keeper.guard.files.text
+        revision = self._revise(text, keeper.revision.author, accounts)
+        if keeper.revision.version:
+            revision.applied.CopyFrom(keeper.revision.applied)
+        await self._changes.done(partial(self._store, revision))
+        caller.record("update_account", object=report.user, groups=list(report.groups))
+        if not report.groups:
+            log.warning("account removed; `doctor` lists its running work", account=report.user)
+
     def _summary(self) -> sec.Summary:
         summary = sec.Summary(leader=self._keeper.status)
         if self._keeper.revision.version:
@@ -120,12 +142,17 @@ class SecurityPolicyCalls:
             summary.revision.ClearField("packed")
         return summary
 
-    def _revise(self, text: PolicyText, author: str) -> sec.Revision:
+    def _revise(
+        self, text: PolicyText, author: str, accounts: Sequence[sec.Account] | None = None
+    ) -> sec.Revision:
         """Build the next revision of the security policy. Raises TooLarge."""
         revision = contents.pack(text)
         latest = max(security_policy.stored(self._cluster).version, self._keeper.revision.version)
         revision.version, revision.author = latest + 1, author
         revision.applied.nanoseconds = int(self._shell.now().wall_s * 1e9)
+        revision.accounts.extend(self._keeper.revision.accounts if accounts is None else accounts)
+        if (size := revision.ByteSize()) > MAX_RECORD_BYTES:
+            raise too_large("the policy and its accounts", size, MAX_RECORD_BYTES)
         return revision
 
     def _check(self, text: PolicyText, caller: Caller | None) -> None:

@@ -40,11 +40,22 @@ CALENDAR: Final = "calendar/"
 # An empty record, present once any role has had a time limit or a cap per user. It raises the
 # registry format to 7. That locks out older masters, which would not enforce these limits.
 ROLE_LIMITS: Final = "role-limits"
+# An empty record, present once a Unix account has logged in. It raises the registry format to 8.
+# That locks out older masters, which could not parse the policy.
+ACCOUNTS: Final = "accounts"
 PAST_USAGE: Final = "past-usage"
 CLUSTER: Final = "cluster"
 RESTORATION: Final = "restoration"
 # The registry format that each key, or key prefix up to the first slash, requires.
-_FORMATS: Final = {OWNERS: 2, PLAN: 3, SECURITY_POLICY: 4, JOBS: 5, CALENDAR: 6, ROLE_LIMITS: 7}
+_FORMATS: Final = {
+    OWNERS: 2,
+    PLAN: 3,
+    SECURITY_POLICY: 4,
+    JOBS: 5,
+    CALENDAR: 6,
+    ROLE_LIMITS: 7,
+    ACCOUNTS: 8,
+}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
 # term of every master that tried to store it.

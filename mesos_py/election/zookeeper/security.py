@@ -18,7 +18,10 @@ def with_identity(url: ZooKeeperUrl, default: Identity | None = None) -> ZooKeep
     if not url.tls or url.identity is not None:
         return url
     if url.identity_dir is None:
-        return replace(url, identity=(default or Identity.from_environment()).with_tls())
+        return replace(
+            url,
+            identity=(default or Identity.from_environment(master=str(url.hosts[0]))).with_tls(),
+        )
     identity = Identity.from_directory(url.identity_dir)
     if not identity.uses_tls:
         raise HostNotReady("identity", url.identity_dir, "contains neither ca.pem nor cert.pem")

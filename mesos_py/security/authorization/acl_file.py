@@ -17,6 +17,8 @@ from mesos_py.security.authorization.actions import (
 )
 from mesos_py.security.authorization.authorizer import Authorizer, Entity, Rule
 from mesos_py.security.joining.members import AGENT_PREFIX, ALL_AGENTS
+from mesos_py.security.logins.admission import KEY as LOGINS
+from mesos_py.security.logins.admission import Admission, parse_admission
 
 FIELD: Final = "acls"
 PUBLIC_QUEUE: Final = "public_queue"
@@ -27,7 +29,7 @@ def parse_acls(text: str, source: str) -> Authorizer:
     """Parse an ACL document. Raises InvalidValue with the path of the offending value."""
     document = textfiles.parse_strict_json(FIELD, text, source=source)
     content = fields.json_object(
-        FIELD, document, ["permissive", PUBLIC_QUEUE, *map(str, Action), *UNUSED]
+        FIELD, document, ["permissive", PUBLIC_QUEUE, LOGINS, *map(str, Action), *UNUSED]
     )
     permissive = content.pop("permissive", True)
     if isinstance(permissive, str):
@@ -36,6 +38,7 @@ def parse_acls(text: str, source: str) -> Authorizer:
     if not isinstance(permissive, bool):
         raise InvalidValue(f"{FIELD}.permissive", permissive, "must be true or false")
     is_public = fields.boolean(f"{FIELD}.{PUBLIC_QUEUE}", content.pop(PUBLIC_QUEUE, False))
+    admission = parse_admission(f"{FIELD}.{LOGINS}", content.pop(LOGINS, {}))
     rules: dict[Action, list[Rule]] = {}
     for name, entries in content.items():
         action = None if name in UNUSED else Action(name)
@@ -46,14 +49,16 @@ def parse_acls(text: str, source: str) -> Authorizer:
         ]
         if action is not None:
             rules[action] = parsed
-    return Authorizer(rules, permissive=permissive, public_queue=is_public)
+    return Authorizer(rules, permissive=permissive, public_queue=is_public, admission=admission)
 
 
 def dump_acls(authorizer: Authorizer) -> str:
-    """Return a document from which `parse_acls` builds an equal authorizer."""
+    """Return a document from which `parse_acls` builds an equal authorizer, without accounts."""
     content: dict[str, object] = {"permissive": authorizer.permissive}
     if authorizer.public_queue:
         content[PUBLIC_QUEUE] = True
+    if authorizer.admission != Admission():
+        content[LOGINS] = authorizer.admission.as_json()
     for action, rules in authorizer.rules.items():
         content[str(action)] = [
             {"principals": _dumped(rule.principals), OBJECT_KEY[action]: _dumped(rule.objects)}

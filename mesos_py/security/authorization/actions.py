@@ -85,6 +85,17 @@ OBJECT_KEY: Final = {Action(name): key for key, names in _KEYS.items() for name 
 # policies written by 0.2.0 do not grant it.
 ADMINISTRATIVE: Final = tuple(action for action in Action if action is not Action.PRUNE_IMAGES)
 
+# The actions that a rule can grant to a Unix account, beyond its rights as a tenant.
+OPEN_TO_ACCOUNTS: Final = frozenset(
+    {
+        *(Action.REGISTER_FRAMEWORKS, Action.WATCH_CELL_STATE, Action.USE_PRECEDENCE),
+        *(Action.RESERVE_RESOURCES, Action.CREATE_VOLUMES, Action.RESIZE_VOLUMES),
+        *(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS, Action.VIEW_EXECUTORS, Action.VIEW_CONTAINERS),
+        *(Action.VIEW_ROLES, Action.GET_QUOTAS, Action.MOUNT_HOST_PATHS),
+        *(Action.GET_MAINTENANCE_SCHEDULES, Action.GET_MAINTENANCE_STATUSES),
+    }
+)
+
 # Actions without individual objects. Their rules take only ANY or NONE.
 IMPLICIT: Final = frozenset(
     action

@@ -3,15 +3,21 @@
 The first rule of an action that matches both the principal and the object decides. ANY and NONE
 match everything, and a list matches its values. A matching rule denies if either side is NONE. If
 no rule matches, `permissive` decides.
+
+A Unix account gets nothing from `permissive`. It has a tenant's rights, which a rule can deny, and
+a rule can add only the actions in OPEN_TO_ACCOUNTS.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from mesos_py.security.authorization.actions import ADMINISTRATIVE, Action
+from mesos_py.security.authorization.actions import ADMINISTRATIVE, OPEN_TO_ACCOUNTS, Action
+from mesos_py.security.logins.admission import KEY as LOGINS
+from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.names import account_of
 
 # Clients choose the objects, so the cache must be bounded.
 _MAX_CACHED: Final = 50_000
@@ -59,7 +65,9 @@ class Authorizer:
         *,
         permissive: bool = True,
         public_queue: bool = False,
+        admission: Admission | None = None,
     ) -> None:
+        self.admission = admission or Admission()
         self.rules = dict(rules or {})
         self.permissive = permissive
         # Whether every principal sees a summary of all work. This is not an action, because a
@@ -89,7 +97,9 @@ class Authorizer:
         return found
 
     def grants_object(self, action: Action, target: str) -> bool:
-        """Return whether any rule explicitly lists `target` and allows `action` on it."""
+        """Return whether any rule or account explicitly has `action` on `target`."""
+        if target in (self.admission.grants_of(target).get(action) or ()):
+            return True
         rules = self.rules.get(action, ())
         return any(rule.allows and target in (rule.objects.values or ()) for rule in rules)
 
@@ -99,6 +109,8 @@ class Authorizer:
         Explicit grants count even if an earlier rule denies something to everyone, such as running
         as root.
         """
+        if account_of(principal) is not None:
+            return False
         return all(self.allows_all(principal, action) for action in ADMINISTRATIVE) or all(
             self._grants_by_name(principal, action) for action in ADMINISTRATIVE
         )
@@ -123,12 +135,20 @@ class Authorizer:
         return False
 
     def _evaluate(self, principal: str | None, action: Action, target: str | None) -> Decision:
+        default = Decision(self.permissive, f"permissive={str(self.permissive).lower()}")
+        if (account := account_of(principal)) is not None:
+            own = self.admission.grants_of(account)
+            default = Decision(target in (own.get(action) or ()), LOGINS)
+            if not (default.allowed or (own and action in OPEN_TO_ACCOUNTS)):
+                return default
         for index, rule in enumerate(self.rules.get(action, ())):
             if rule.principals.matches(principal) and rule.objects.matches(target):
                 return Decision(rule.allows, f"{action}[{index}]")
-        return Decision(self.permissive, f"permissive={str(self.permissive).lower()}")
+        return default
 
     def _evaluate_all(self, principal: str | None, action: Action) -> bool:
+        if account_of(principal) is not None and not self.decide(principal, action).allowed:
+            return False
         for rule in self.rules.get(action, ()):
             if rule.principals.matches(principal):
                 if not rule.allows:
@@ -136,3 +156,13 @@ class Authorizer:
                 if rule.objects.values is None:
                     return True
         return self.permissive
+
+
+def with_accounts(authorizer: Authorizer, accounts: Mapping[str, Sequence[str]]) -> Authorizer:
+    """Return a copy of an authorizer that knows the groups of the accounts that have logged in."""
+    return Authorizer(
+        authorizer.rules,
+        permissive=authorizer.permissive,
+        public_queue=authorizer.public_queue,
+        admission=replace(authorizer.admission, accounts=accounts),
+    )

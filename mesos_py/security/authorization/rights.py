@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
-from mesos_py.security.authorization.authorizer import Authorizer
+from mesos_py.security.authorization.authorizer import Authorizer, with_accounts
 from mesos_py.security.authorization.grants import Grants
+from mesos_py.security.logins.names import account_of
 
 
 class Right(NamedTuple):
@@ -35,15 +36,19 @@ def authorizer_of(acls: Mapping[str, Any]) -> Authorizer:
     return parse_once(json.dumps(acls), "the policy")
 
 
-def rights_of(acls: Mapping[str, Any], principal: str) -> dict[Action, Right]:
+def rights_of(
+    acls: Mapping[str, Any], principal: str, accounts: Mapping[str, Sequence[str]] | None = None
+) -> dict[Action, Right]:
     """Return a principal's effective rights, including those from ANY rules and `permissive`.
 
-    `acls` must be a valid ACL document.
+    `acls` must be a valid ACL document. `accounts` has the groups of the Unix accounts.
     """
-    authorizer, found = authorizer_of(acls), {}
+    authorizer, found = with_accounts(authorizer_of(acls), accounts or {}), {}
+    own = authorizer.admission.grants_of(account_of(principal))
     for action in Action:
         rules = (each for each in acls.get(action, ()) if _applies(each, principal))
         named = [value for each in rules for value in each[OBJECT_KEY[action]].get("values", ())]
+        named += own.get(action) or ()
         # None stands for the objects that no rule names.
         decisions = {each: authorizer.decide(principal, action, each) for each in (*named, None)}
         allowing = dict.fromkeys(each.rule for each in decisions.values() if each.allowed)

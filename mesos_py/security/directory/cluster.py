@@ -127,11 +127,13 @@ class ClusterDirectory:
         valid -= {members.principal_for(members.ISSUER_PREFIX, each) for each in self.master_ids}
         return sorted(each for each in valid if each.startswith(members.ISSUER_PREFIX))
 
-    def agent_token(self, lifetime: datetime.timedelta, *, may_replace: bool = False) -> JoinToken:
-        """Create a token with which any number of agents can join."""
+    def agent_token(
+        self, lifetime: datetime.timedelta, *, may_replace: bool = False, hosts: Sequence[str] = ()
+    ) -> JoinToken:
+        """Create a token with which the agents in `hosts`, or else any agents, can join."""
         name = members.REPLACE if may_replace else members.JOIN
         with self._ca.locked():
-            pair = certificates.create_join_key(self._ca.signer(), name, now(), lifetime)
+            pair = certificates.create_join_key(self._ca.signer(), name, now(), lifetime, hosts)
             return self._token(pair, lifetime)
 
     def master_token(self, host: str, lifetime: datetime.timedelta) -> JoinToken:

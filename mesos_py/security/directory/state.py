@@ -3,7 +3,7 @@
 Version 1 directories lack the file. Version 3 adds `master_ids`, and is written only for a
 directory from `setup cluster`. Version 4 marks such a directory whose policy began with
 `public_queue`, which older releases cannot parse. Version 5 adds `aliases`, and is written only
-once the masters have had an alias.
+once the masters have had an alias or the policy has had `logins`.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""Ask the masters for an agent's certificate."""
+"""Ask the masters for a certificate, as an agent."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import ssl
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
 
 from cryptography import x509
 
@@ -18,6 +18,8 @@ from mesos_py.security.joining import members, requests
 from mesos_py.security.tls import certificates
 from mesos_py.security.tls.chains import TrustStore
 from mesos_py.security.tls.contexts import new_context
+
+T = TypeVar("T")
 
 _TIMEOUT_S: Final = 10.0
 _MAX_REPLY_BYTES: Final = 16 * 1024 * 1024
@@ -50,13 +52,30 @@ def request_certificate(masters: Sequence[Address], ca_pem: bytes, body: bytes) 
 
     Raises Refused if a master denies the request, and MasterUnreachable if none can answer.
     """
-    context, failures = new_context(ssl.PROTOCOL_TLS_CLIENT), []
+    context = new_context(ssl.PROTOCOL_TLS_CLIENT)
     trust = TrustStore(certificates.parse_certificates("ca", "the CA file", ca_pem))
     context.load_verify_locations(cadata=ca_pem.decode())
+
+    def parse(content: dict[str, Any]) -> Reply:
+        reply = Reply(*(content[name] for name in Reply._fields))
+        _require_usable(reply, trust)
+        return reply
+
+    return post(masters, context, requests.PATH, body, parse)
+
+
+def post(
+    masters: Sequence[Address],
+    context: ssl.SSLContext,
+    path: str,
+    body: bytes,
+    parse: Callable[[dict[str, Any]], T],
+) -> T:
+    """Return the first master's answer that `parse` accepts. Raises like `request_certificate`."""
+    failures = []
     for master in masters:
         try:
-            reply = _ask(master, context, body)
-            _require_usable(reply, trust)
+            reply = parse(_ask(master, context, path, body))
         except ssl.SSLCertVerificationError as error:
             hint = "check the clock, and that the master belongs to this cluster"
             failures.append(
@@ -69,23 +88,20 @@ def request_certificate(masters: Sequence[Address], ca_pem: bytes, body: bytes) 
     raise MasterUnreachable(f"no master issued a certificate ({'; '.join(failures)})")
 
 
-def _ask(master: Address, context: ssl.SSLContext, body: bytes) -> Reply:
+def _ask(master: Address, context: ssl.SSLContext, path: str, body: bytes) -> Any:
     with contextlib.closing(blocking.connection_to(master, _TIMEOUT_S, context)) as connection:
         connection.connect()
         assert isinstance(connection.sock, ssl.SSLSocket)
         served = x509.load_der_x509_certificate(connection.sock.getpeercert(True) or b"")
         if certificates.common_name(served) != members.MASTER:
             raise Unavailable("the server does not have a master's certificate")
-        reply = blocking.request(
-            connection, "POST", requests.PATH, body, max_bytes=_MAX_REPLY_BYTES
-        )
+        reply = blocking.request(connection, "POST", path, body, max_bytes=_MAX_REPLY_BYTES)
     status, text = reply.status, reply.body.decode().strip()
     if status in (400, 401, 403, 409):
         raise Refused(f"the master {master.host} refused the request: {shortened(text)}")
     if status != 200:
         raise Unavailable(shortened(text) or f"HTTP status {status}")
-    content = json.loads(text)
-    return Reply(*(content[name] for name in Reply._fields))
+    return json.loads(text)
 
 
 def _require_usable(reply: Reply, trust: TrustStore) -> None:

@@ -39,9 +39,7 @@ class Request(NamedTuple):
 
 def sign(request: Request, credential_key: ec.EllipticCurvePrivateKey) -> bytes:
     """Encode a request, signed with the key of its credential."""
-    key = request.key.public_bytes(
-        serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
-    ).decode()
+    key = certificates.pem_of_public_key(request.key).decode()
     chain = b"".join(map(certificates.pem_of, request.credential)).decode()
     signature = credential_key.sign(_signed_part(request.host, key), _ALGORITHM).hex()
     return json.dumps(dict(zip(_KEYS, (request.host, key, chain, signature), strict=True))).encode()
@@ -62,6 +60,15 @@ def verify(body: bytes) -> Request:
     except (ValueError, InvalidSignature, UnsupportedAlgorithm):
         raise Unauthenticated("the request has an invalid key or signature") from None
     return Request(checked_host("host", host), wanted, credential)
+
+
+def parse_public_key(pem: str) -> ec.EllipticCurvePublicKey:
+    """Parse a P-256 public key. Raises InvalidValue."""
+    try:
+        return _require_p256("key", serialization.load_pem_public_key(pem.encode()))
+    except (ValueError, UnsupportedAlgorithm):
+        # Do not show the value, which may be a private key.
+        raise InvalidValue("key", "***", "is not a PEM public key") from None
 
 
 def _signed_part(host: str, key: str) -> bytes:

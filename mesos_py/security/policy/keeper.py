@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 from mesos_py.base.atomic_files import write_durably
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, check_format
+from mesos_py.security.authorization.authorizer import with_accounts
 from mesos_py.security.guard import Guard
 from mesos_py.security.policy import checks, contents
 from mesos_py.security.policy.contents import PolicyText
@@ -27,7 +28,8 @@ from mesos_py.v1 import security_pb2 as sec
 log = logs.get("security")
 
 CACHE_NAME: Final = "security-policy.json"
-FORMAT: Final = 1
+# Format 2 is written only for a revision with Unix accounts.
+FORMAT: Final = 2
 
 
 class PolicyKeeper:
@@ -110,6 +112,8 @@ class PolicyKeeper:
         if revision.version:
             text = contents.unpack(revision)
             rules = contents.parse(text, self.guard.files.parse_revocations)
+            accounts = {each.name: tuple(each.groups) for each in revision.accounts}
+            rules = rules._replace(authorizer=with_accounts(rules.authorizer, accounts))
         files, before = self.guard.files.text.digests, self.text.digests
         for name, digest in text.digests.items():
             if not self.revision.version or digest != before[name]:
@@ -171,7 +175,8 @@ class PolicyKeeper:
         if self._cache is None:
             return
         revision = base64.b64encode(self.revision.SerializeToString()).decode()
-        content = {FORMAT_KEY: FORMAT, "revision": revision, "files": self._seen}
+        version = FORMAT if self.revision.accounts else 1
+        content = {FORMAT_KEY: version, "revision": revision, "files": self._seen}
         try:
             write_durably(self._cache, json.dumps(content).encode(), private=True)
         except OSError as error:

@@ -55,6 +55,13 @@ def pem_of_key(key: ec.EllipticCurvePrivateKey) -> bytes:
     )
 
 
+def pem_of_public_key(key: ec.EllipticCurvePublicKey) -> bytes:
+    """Encode a public key."""
+    return key.public_bytes(
+        serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
+    )
+
+
 def pem_of(item: x509.Certificate | x509.CertificateRevocationList) -> bytes:
     """Encode a certificate or revocation list."""
     return item.public_bytes(serialization.Encoding.PEM)
@@ -85,11 +92,18 @@ def create_issuer(authority: KeyPair, name: str, now: datetime.datetime) -> KeyP
 
 
 def create_join_key(
-    authority: KeyPair, name: str, now: datetime.datetime, lifetime: datetime.timedelta
+    authority: KeyPair,
+    name: str,
+    now: datetime.datetime,
+    lifetime: datetime.timedelta,
+    hosts: Sequence[str] = (),
 ) -> KeyPair:
-    """Create the key pair of a join token. Its certificate is not valid for TLS authentication."""
+    """Create the key pair of a join token, for `hosts` or any host. It is not valid for TLS."""
     key, usage = new_key(), x509.ExtendedKeyUsage([_JOIN_USAGE])
     builder = _builder(_name(name), key.public_key(), now, lifetime)
+    if hosts:
+        names = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
+        builder = builder.add_extension(names, critical=False)
     return KeyPair(_signed(builder.add_extension(usage, critical=True), authority), key)
 
 

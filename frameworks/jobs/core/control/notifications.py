@@ -17,6 +17,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.notifications import channels
+from mesos_py.security.logins.names import account_of
 from mesos_py.v1.types_pb2 import IdleGpus
 
 # The warning comes when this share of the time limit is left, or earlier to give _MIN_LEAD_S.
@@ -30,7 +31,7 @@ _ENDINGS: Final = {"succeeded": "has succeeded", "failed": "has failed"}
 
 def route(s: State, version: Version) -> tuple[str, str]:
     """Return the channel's name and the mail address for a job. Raises InvalidValue."""
-    notify, owner = version.spec.notify, version.owner or version.user
+    notify, owner = version.spec.notify, account_of(version.owner) or version.owner or version.user
     channel, address = channels.route(s.outbox.channels, notify.via, notify.to, owner)
     return channel.name, address
 

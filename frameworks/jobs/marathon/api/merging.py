@@ -12,6 +12,7 @@ from frameworks.jobs.marathon.convert.apps import BACKOFF_FIELDS, check_job, job
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
+from mesos_py.security.logins.names import account_of
 
 _STRATEGY: Final = "upgradeStrategy"
 # Maps deprecated Marathon field names to their current names.
@@ -146,5 +147,7 @@ def _first_granted(caller: Caller, action: Action) -> str | None:
     """
     rules = caller.policy.authorizer.rules.get(action, ())
     own = (rule for rule in rules if rule.principals.matches(caller.principal))
-    names = (name for rule in own for name in sorted(rule.objects.values or ()))
+    granted = caller.policy.authorizer.admission.grants_of(account_of(caller.principal))
+    names = list(granted.get(action) or ())
+    names += (name for rule in own for name in sorted(rule.objects.values or ()))
     return next((n for n in names if not n.endswith("/%") and caller.may(action, n)), None)

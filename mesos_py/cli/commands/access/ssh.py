@@ -13,6 +13,7 @@ import click
 from mesos_py.cli.options import master_option, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, Refused
+from mesos_py.security.logins.lookup import STATE_VARIABLE
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -88,6 +89,8 @@ def _variables(master: str) -> list[str]:
     paths = {name: os.environ.get(name, "") for name in sorted(VARIABLES - {"MESOS_PY_TOKEN"})}
     values = {name: p and str(Path(p).expanduser().absolute()) for name, p in paths.items()}
     values["MESOS_PY_MASTER"] = master
+    if place := os.environ.get(STATE_VARIABLE):
+        values[STATE_VARIABLE] = place
     if (mode := relay.relay_mode()) != "auto":
         values[relay.VARIABLE] = mode
     return [f"{name}={value}" for name, value in values.items()]

@@ -8,7 +8,7 @@ from typing import Final
 
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.base.image_tools import install_advice
-from mesos_py.cli.commands.doctor import certificates, registry, tenants, zookeeper
+from mesos_py.cli.commands.doctor import certificates, logins, registry, tenants, zookeeper
 from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Cluster,
@@ -109,6 +109,9 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     yield Finding("version", HERE, *_version(own_version, leader.version))
     fix = "Ask the owners to end these tasks, or use `mesos-py job hold` on the waiting work."
     yield from (Finding("queue", "cluster", WARNING, each, fix) for each in cluster.idle_bookings)
+    if cluster.policy is not None:
+        for verdict in logins.check(cluster.policy, cluster.connected_hosts, cluster.work):
+            yield Finding("logins", "cluster", *verdict)
     yield from zookeeper.check(cluster, now_s)
     for master in cluster.masters:
         for check, verdict in _master(master, leader, now_s):

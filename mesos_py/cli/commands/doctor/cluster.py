@@ -18,7 +18,7 @@ from mesos_py.cli.commands.doctor.probe import DENIED, Prober
 from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
 from mesos_py.election.zookeeper.members import probe_members
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
-from mesos_py.errors import MesosPyError, Refused
+from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.v1 import operator_pb2 as op
@@ -79,8 +79,21 @@ class Survey:
             try:
                 if (queue := queue_text.fetch(client)) is not None:
                     found.idle_bookings = queue_text.idle_bookings(queue)
+                    found.work = [(e.user, f"{e.job or e.name} ({e.state})") for e in queue.entries]
             except MesosPyError as error:
                 found.gaps.append(Unknown(f"the leader did not list its queue: {error.message}"))
+            found.connected_hosts = [
+                e.agent_info.hostname for e in records if e.state == "connected"
+            ]
+            if self._prober.may_read_metrics:
+                try:
+                    found.policy = client.security_policy()
+                except Unavailable as error:
+                    found.gaps.append(
+                        Unknown(f"the leader did not send its policy: {error.message}")
+                    )
+                except MesosPyError:
+                    pass  # The caller is no administrator, or the leader's release has no policy.
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
         return found

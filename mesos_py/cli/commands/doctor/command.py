@@ -129,7 +129,9 @@ def _check_cluster(
     survey = Survey(master, identity, timeout_s)
     own = {"this identity": identity, "this identity for ZooKeeper": survey.zookeeper_identity}
     for name, each in own.items():
-        if each is not None and (tls := each.tls()) is not None and math.isfinite(tls.expires_s):
+        if each is None or each.renews:
+            continue
+        if (tls := each.tls()) is not None and math.isfinite(tls.expires_s):
             yield checks.check_identity(name, *own_expiry(tls), time.time())
     cluster = survey.run(is_wanted)
     yield from checks.check_cluster(cluster, VERSION, time.time())

@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election.zookeeper.members import Member
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.security_pb2 import Summary
 
 
 @dataclass(frozen=True)
@@ -112,6 +113,11 @@ class Cluster:
     members: Sequence[Member] = ()
     # Descriptions of the waiting work for which resources have been kept idle for long.
     idle_bookings: Sequence[str] = ()
+    # The owner and a description of each entry of the queue.
+    work: Sequence[tuple[str, str]] = ()
+    # The security policy, which only administrators can read.
+    policy: Summary | None = None
+    connected_hosts: Sequence[str] = ()
 
 
 @dataclass(frozen=True)

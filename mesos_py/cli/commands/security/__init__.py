@@ -7,6 +7,7 @@ import click
 from mesos_py.cli.commands.security.applying import apply, fetch, status
 from mesos_py.cli.commands.security.credentials import list_issued, revoke
 from mesos_py.cli.commands.security.issuing import init, issue
+from mesos_py.cli.commands.security.logins import admit
 from mesos_py.cli.commands.security.permissions import check, remove_rights, show_rights
 from mesos_py.cli.commands.security.rotation import rotate_ca
 from mesos_py.cli.summaries import SUMMARIES
@@ -15,7 +16,7 @@ from mesos_py.cli.summaries import SUMMARIES
 @click.group(
     short_help=SUMMARIES["security"],
     commands=[
-        *(init, issue, revoke, list_issued, rotate_ca),
+        *(init, admit, issue, revoke, list_issued, rotate_ca),
         *(check, show_rights, remove_rights, apply, fetch, status),
     ],
 )

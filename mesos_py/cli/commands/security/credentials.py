@@ -12,12 +12,14 @@ from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import connect, with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
+from mesos_py.cli.commands.security.logins import revoke_account
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.authorization import rights
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.joining import members
+from mesos_py.security.logins.names import account_of
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -36,7 +38,7 @@ _COLUMNS: Final = [
 @directory_argument
 @click.argument("name")
 @click.option("--id", "only", help="Revoke only this credential; see `security list`.")
-@click.option("--force", is_flag=True, help="Revoke agents/HOST without looking the agent up.")
+@click.option("--force", is_flag=True, help="Revoke agents/HOST or @ACCOUNT without a lookup.")
 @with_apply
 def revoke(directory: Path, name: str, only: str | None, force: bool = False) -> None:
     """Revoke the certificates and tokens of the principal NAME.
@@ -45,8 +47,8 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
     register_frameworks, so its jobs launch no more tasks. Its other rights remain until
     `remove-rights`, or until `issue` uses the name again.
 
-    In a cluster from `mesos-py setup`, NAME can also be agents/HOST, masters/HOST, or join/agents
-    for the join tokens.
+    In a cluster from `mesos-py setup`, NAME can also be @ACCOUNT for a Unix account, agents/HOST,
+    masters/HOST, or join/agents for the join tokens.
     """
     authority = open_authority(directory)
     if name.startswith(members.AGENT_PREFIX):
@@ -54,10 +56,18 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
             raise InvalidValue("--id", only, "does not apply to a joined agent")
         _revoke_agent(authority, name.removeprefix(members.AGENT_PREFIX).lower(), force=force)
         return
+    if (account := account_of(name)) is not None:
+        if only is not None:
+            raise InvalidValue("--id", only, "does not apply to a Unix account")
+        revoke_account(authority, account, force=force)
+        return
     if force:
-        raise InvalidValue("--force", name, "applies only to agents/HOST")
+        raise InvalidValue("--force", name, "applies only to agents/HOST and @ACCOUNT")
     if authority.ca.state().master_ids and all(e.principal != name for e in authority.issued()):
-        reason = "has no certificate or token; name a machine as agents/HOST or masters/HOST"
+        reason = (
+            "has no certificate or token; name a machine as agents/HOST or masters/HOST, and a "
+            "Unix account as @ACCOUNT"
+        )
         raise NotFound("principal", name, reason)
     for each in authority.revoke(name, only):
         click.echo(f"Revoked {each.kind} {each.id} of {name}.")

@@ -12,12 +12,15 @@ from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
+from mesos_py.cli.commands.security.logins import accounts_of
 from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
 from mesos_py.errors import InvalidValue, NotFound, Refused
 from mesos_py.security.authorization import actions, grants, rights
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.authorizer import with_accounts
+from mesos_py.security.logins.names import account_of
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -41,7 +44,12 @@ def show_rights(directory: Path, name: str, as_json: bool) -> None:
     """
     authority = open_authority(directory)
     acls = authority.acls()
-    if not rights.is_named(acls, name) and all(e.principal != name for e in authority.issued()):
+    accounts = accounts_of(directory) if account_of(name) else None
+    if (
+        accounts is None
+        and not rights.is_named(acls, name)
+        and all(e.principal != name for e in authority.issued())
+    ):
         reports.warn(f"{name!r} has no credentials, and no rule names it")
     rows = [
         {
@@ -51,7 +59,7 @@ def show_rights(directory: Path, name: str, as_json: bool) -> None:
             "except": list(each.excluded),
             "rules": list(each.rules),
         }
-        for each in rights.rights_of(acls, name).values()
+        for each in rights.rights_of(acls, name, accounts).values()
     ]
     output.show(rows, _COLUMNS, as_json=as_json, empty=f"{name} has no rights")
 
@@ -182,6 +190,8 @@ def check(policy: Path, principal: str | None, action: str | None, target: str |
         key = actions.OBJECT_KEY[Action(action)]
         reason = f"is required: one of the action's {key}" if target is None else "is not allowed"
         raise InvalidValue("OBJECT", target or "", reason)
+    if account_of(principal):
+        authorizer = with_accounts(authorizer, accounts_of(policy))
     allowed, rule = authorizer.decide(principal, Action(action), target)
     click.echo(f"{'allowed' if allowed else 'denied'} (rule: {rule})")
     return Exit.OK if allowed else Exit.NEGATIVE

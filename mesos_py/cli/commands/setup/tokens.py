@@ -108,15 +108,29 @@ def cluster(
     is_flag=True,
     help="Let hosts take the names of existing agents, as after a reinstallation or revocation.",
 )
+@click.option(
+    "--agent",
+    "agents",
+    metavar="HOST",
+    multiple=True,
+    help="Allow only this name, but from any address, as behind NAT. Repeatable.",
+)
 @_valid_for
-def token(directory: Path, master: str | None, replace: bool, validity_s: float) -> None:
+def token(
+    directory: Path,
+    master: str | None,
+    replace: bool,
+    validity_s: float,
+    agents: tuple[str, ...] = (),
+) -> None:
     """Write a new join token into DIR. Earlier tokens work until they expire or are revoked."""
     opened, lifetime = ClusterDirectory(directory), _lifetime(validity_s)
     if master is None:
         name = _REPLACE if replace else _AGENTS
-        _write(directory, name, opened.agent_token(lifetime, may_replace=replace))
-    elif replace:
-        raise InvalidValue("--master", master, "cannot be combined with --replace")
+        hosts = [checked_host("--agent", each) for each in split(agents)]
+        _write(directory, name, opened.agent_token(lifetime, may_replace=replace, hosts=hosts))
+    elif replace or agents:
+        raise InvalidValue("--master", master, "cannot be combined with --replace or --agent")
     else:
         new = opened.master_token(master, lifetime)
         _write(directory, new.master, new)

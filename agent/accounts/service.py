@@ -1,0 +1,139 @@
+"""Serve logins on a Unix socket, for as long as the policy names this agent as a login host."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import os
+import socket
+import struct
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+from agent.accounts import database
+from mesos_py.base.address import Address
+from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.security.joining import client as masters_client
+from mesos_py.security.logins import client, vouching
+from mesos_py.security.logins.admission import Admission
+from mesos_py.security.policy.keeper import PolicyKeeper
+from mesos_py.security.tls import certificates
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.logins")
+
+_CHECK_S: Final = 60.0
+_READ_S: Final = 10.0
+_TIMEOUT_S: Final = 40.0
+_MAX_WAITING_PER_USER: Final = 256
+_THREADS: Final = 4
+_CREDENTIALS: Final = struct.Struct("iII")
+
+
+class LoginService:
+    """The logins of one agent. `masters` returns the HTTP addresses of the masters."""
+
+    def __init__(
+        self, path: Path, keeper: PolicyKeeper, masters: Callable[[], Sequence[Address]]
+    ) -> None:
+        assert keeper.guard.tls is not None
+        self._path = path
+        self._keeper = keeper
+        self._tls = keeper.guard.tls
+        self._masters = masters
+        self._server: asyncio.Server | None = None
+        # A slow directory server must not occupy the threads that launch tasks.
+        self._threads = ThreadPoolExecutor(_THREADS, "logins")
+        # Each user ID has one request in progress, so that no user can keep the others waiting.
+        self._turns: dict[int, asyncio.Lock] = collections.defaultdict(asyncio.Lock)
+        self._waiting: collections.Counter[int] = collections.Counter()
+
+    @property
+    def _admission(self) -> Admission:
+        return self._keeper.guard.policy.authorizer.admission
+
+    async def run(self) -> None:
+        """Follow the policy, and report changes of accounts to the leader, until cancelled."""
+        changed = asyncio.Event()
+        self._keeper.guard.on_acls_changed(changed.set)
+        changed.set()
+        try:
+            while True:
+                try:
+                    await self._update(changed)
+                except (MesosPyError, OSError) as error:
+                    log.warning("cannot serve logins or report accounts", error=error)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(_CHECK_S, self._admission.lifetime_s / 4)):
+                        await changed.wait()
+        finally:
+            # The socket's file stays, so that commands keep using their logins during a restart.
+            if self._server is not None:
+                self._server.close()
+            self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _update(self, changed: asyncio.Event) -> None:
+        is_changed = changed.is_set()
+        changed.clear()
+        host = self._admission.host_of(certificates.common_name(self._tls.current.chain[0]))
+        if host is None:
+            if self._server is not None:
+                self._server.close()
+                self._server = None
+                self._path.unlink(missing_ok=True)
+            return
+        if self._server is None:
+            self._path.parent.mkdir(0o755, exist_ok=True)
+            self._server = await asyncio.start_unix_server(self._serve, self._path, backlog=1024)
+            self._path.chmod(0o666)
+        elif is_changed:
+            # Clients renew after this time changes, and so learn a new default role.
+            os.utime(self._path)
+        await asyncio.wrap_future(self._threads.submit(self._report_changes, host))
+
+    def _report_changes(self, host: str) -> None:
+        for report in database.report_changes(
+            host, self._keeper.revision.accounts, self._admission
+        ):
+            self._send(report)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        peer = writer.get_extra_info("socket")
+        packed = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        _, uid, _ = _CREDENTIALS.unpack(packed)
+        self._waiting[uid] += 1
+        with contextlib.closing(writer):
+            try:
+                answer = await self._answer(uid, reader)
+            except OSError as error:
+                answer = {"unavailable": str(error) or "the request timed out"}
+            except Unavailable as error:
+                answer = {"unavailable": error.message}
+            except MesosPyError as error:
+                self._keeper.guard.reject(f"uid {uid}", error.message)
+                answer = {"refused": error.message}
+            finally:
+                self._waiting[uid] -= 1
+            writer.write(client.encode_answer(answer))
+
+    async def _answer(self, uid: int, reader: asyncio.StreamReader) -> object:
+        if self._waiting[uid] > _MAX_WAITING_PER_USER:
+            raise Unavailable(f"{_MAX_WAITING_PER_USER} of your logins are already waiting")
+        key = b""
+        async with asyncio.timeout(_READ_S):
+            while len(key) <= client.MAX_KEY_BYTES and (more := await reader.read(1024)):
+                key += more
+        if not 0 < len(key) <= client.MAX_KEY_BYTES:
+            raise InvalidValue("key", len(key), f"must be 1 to {client.MAX_KEY_BYTES} bytes")
+        async with asyncio.timeout(_TIMEOUT_S), self._turns[uid]:
+            return await asyncio.wrap_future(self._threads.submit(self._log_in, uid, key))
+
+    def _log_in(self, uid: int, key: bytes) -> object:
+        return self._send(database.report_login(uid, key.decode(errors="replace"), self._admission))
+
+    def _send(self, report: vouching.Report) -> object:
+        context = self._tls.current.client_context
+        return masters_client.post(self._masters(), context, vouching.PATH, report.encode(), dict)

@@ -1,0 +1,11 @@
+"""Logins with Unix accounts.
+
+```text
+laptop ──ssh──▶ command ──Unix socket──▶ agent of a login host ──HTTPS──▶ leader
+makes a key     passes on the            asks the kernel for the          records the groups,
+                public key               account, and vouches for it      and signs the key
+```
+
+The certificate proves only the account's name. The account's rights follow from its groups, which
+the leader sends to all daemons with the security policy.
+"""

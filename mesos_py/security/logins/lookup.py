@@ -1,0 +1,104 @@
+"""Choose the login of a client that was given no credentials."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import socket
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from mesos_py.base.address import Address, parse_address
+from mesos_py.base.master_address import MASTER_VARIABLE
+from mesos_py.config import textfiles
+from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.known_masters import KnownMasters
+
+if TYPE_CHECKING:
+    from mesos_py.security.logins.store import StoredLogin
+
+SOCKET: Final = Path("/run/mesos-py/login.sock")
+SOCKET_VARIABLE: Final = "MESOS_PY_LOGIN_SOCKET"
+STATE_VARIABLE: Final = "XDG_STATE_HOME"
+STATE_FILE: Final = "login.json"
+# The variables that select other credentials than the login, apart from LIBPROCESS_SSL_*.
+CREDENTIAL_VARIABLES: Final = frozenset(
+    f"MESOS_PY_{name}"
+    for name in ("IDENTITY", "CA_FILE", "CERT_FILE", "KEY_FILE", "TOKEN", "CREDENTIAL_FILE")
+)
+# The --master of the running command, if it was given one.
+_named: Final[list[str]] = []
+
+
+def socket_of(environ: Mapping[str, str]) -> Path:
+    """Return the path of the socket on which a login host's agent listens."""
+    return Path(environ.get(SOCKET_VARIABLE) or SOCKET)
+
+
+def directory_of(environ: Mapping[str, str], *, over_ssh: bool) -> Path:
+    """Return the directory of the user's login over SSH, or of the login on this host."""
+    # Unlike Path.home, this does not raise for a user ID without an account.
+    home = os.path.expanduser("~/.local/state")  # noqa: PTH111
+    # The login hosts of two clusters may share the home directory.
+    name = "login" if over_ssh else f"login-{socket.gethostname()}"
+    return Path(environ.get(STATE_VARIABLE) or home, "mesos-py", name)
+
+
+@functools.cache
+def stored(directory: Path, path: Path) -> StoredLogin:
+    """Return the login in a directory, which renews through the socket `path` or over SSH."""
+    from mesos_py.security.logins.store import StoredLogin
+
+    return StoredLogin(directory, path)
+
+
+@contextlib.contextmanager
+def talking_to(master: str) -> Iterator[None]:
+    """Make `master` the default of `find` in all threads, while a command runs."""
+    _named.append(master)
+    try:
+        yield
+    finally:
+        _named.pop()
+
+
+def find(environ: Mapping[str, str], master: str | None = None) -> StoredLogin | None:
+    """Return the user's current login, or None if no login applies.
+
+    A login applies only to its own masters, so that its user can still reach other clusters, such
+    as `mesos-py local`. Raises MesosPyError if the login applies and cannot be renewed.
+    """
+    if any(map(environ.get, (*CREDENTIAL_VARIABLES, "LIBPROCESS_SSL_ENABLED"))):
+        return None
+    directory, path = directory_of(environ, over_ssh=True), socket_of(environ)
+    if not os.path.lexists(directory / STATE_FILE):
+        if not os.path.lexists(path) or os.geteuid() == 0:
+            return None
+        directory = directory_of(environ, over_ssh=False)
+    login = stored(directory, path)
+    if master := master or "".join(_named[-1:]) or environ.get(MASTER_VARIABLE):
+        if not os.path.lexists(directory / STATE_FILE):
+            # Only a first login tells which masters this host belongs to.
+            with contextlib.suppress(MesosPyError):
+                login.keep_current()
+        if not _is_for(directory, textfiles.expand_file_uri("master", master)):
+            return None
+    login.keep_current()
+    return login
+
+
+def _is_for(directory: Path, master: str) -> bool:
+    from mesos_py.security.defaults import Defaults
+
+    try:
+        location = Defaults.from_directory(directory).master
+        own = set(map(parse_address, location.lower().split(",")))
+        if (known := KnownMasters.of(location)) and (learned := known.learned):
+            own.update(Address(each, learned.port) for each in learned.aliases)
+        if master.startswith("https://"):
+            return master.startswith(tuple(f"https://{each.host}:" for each in own))
+        return any(parse_address(each.lower()) in own for each in master.split(","))
+    except InvalidValue:
+        return False
