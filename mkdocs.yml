@@ -90,6 +90,7 @@ nav:
           - operations/isolation.md
           - operations/security.md
       - Divide among teams:
+          - operations/logins.md
           - operations/tenants.md
           - operations/quotas.md
           - operations/plans.md
