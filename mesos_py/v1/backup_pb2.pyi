@@ -189,19 +189,23 @@ class RestoreResponse(_message.Message):
 
     DONE_FIELD_NUMBER: _builtins.int
     POLICY_DIFFERS_FIELD_NUMBER: _builtins.int
+    SUPPORTS_NEW_CLUSTER_FIELD_NUMBER: _builtins.int
     done: _builtins.bool
     """Whether the leader's registry comes from this restore."""
     policy_differs: _builtins.bool
     """With `done`: the security policy in force differs from the snapshot's."""
+    supports_new_cluster: _builtins.bool
+    """Without `done`: the leader acts on `Restoration.new_cluster`. Release 0.4.0 would run the jobs."""
     def __init__(
         self,
         *,
         done: _builtins.bool = ...,
         policy_differs: _builtins.bool = ...,
+        supports_new_cluster: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["done", b"done", "policy_differs", b"policy_differs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["done", b"done", "policy_differs", b"policy_differs", "supports_new_cluster", b"supports_new_cluster"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -228,6 +228,7 @@ class Cluster(_message.Message):
     REWIND_FIELD_NUMBER: _builtins.int
     REWIND_MARK_FIELD_NUMBER: _builtins.int
     AWAITS_AGENTS_FIELD_NUMBER: _builtins.int
+    SOLE_DISSENTER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     suspicion: _builtins.str
     """Why the registry is suspect. Empty if it is not."""
@@ -236,6 +237,8 @@ class Cluster(_message.Message):
     rewind_mark: _builtins.int
     awaits_agents: _builtins.bool
     """Whether jobs still wait for the agents to report their tasks after that rewind."""
+    sole_dissenter: _builtins.str
+    """The ID of the agent on which `suspicion` rests, until another agent confirms or refutes it."""
     @_builtins.property
     def created(self) -> _types_pb2.TimeInfo: ...
     @_builtins.property
@@ -262,10 +265,11 @@ class Cluster(_message.Message):
         rewind: Global___Restoration | None = ...,
         rewind_mark: _builtins.int = ...,
         awaits_agents: _builtins.bool = ...,
+        sole_dissenter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "rewind", b"rewind"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_agents", b"awaits_agents", "created", b"created", "former_ids", b"former_ids", "id", b"id", "restoration_id", b"restoration_id", "rewind", b"rewind", "rewind_mark", b"rewind_mark", "suspicion", b"suspicion", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_agents", b"awaits_agents", "created", b"created", "former_ids", b"former_ids", "id", b"id", "restoration_id", b"restoration_id", "rewind", b"rewind", "rewind_mark", b"rewind_mark", "sole_dissenter", b"sole_dissenter", "suspicion", b"suspicion", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -307,10 +311,13 @@ class Restoration(_message.Message):
     BACKUP_TIME_FIELD_NUMBER: _builtins.int
     RESTORE_TIME_FIELD_NUMBER: _builtins.int
     RESUME_RUNS_FIELD_NUMBER: _builtins.int
+    NEW_CLUSTER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Random, and different for each restore."""
     resume_runs: _builtins.bool
     """Continue the batch runs that were unfinished in the backup, although that can repeat work."""
+    new_cluster: _builtins.bool
+    """The backup was restored for a drill, so the jobs must stop and forget their tasks."""
     @_builtins.property
     def backup_time(self) -> _types_pb2.TimeInfo: ...
     @_builtins.property
@@ -322,10 +329,11 @@ class Restoration(_message.Message):
         backup_time: _types_pb2.TimeInfo | None = ...,
         restore_time: _types_pb2.TimeInfo | None = ...,
         resume_runs: _builtins.bool = ...,
+        new_cluster: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup_time", b"backup_time", "restore_time", b"restore_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_time", b"backup_time", "id", b"id", "restore_time", b"restore_time", "resume_runs", b"resume_runs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_time", b"backup_time", "id", b"id", "new_cluster", b"new_cluster", "restore_time", b"restore_time", "resume_runs", b"resume_runs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
