@@ -14,7 +14,7 @@ from click.core import ParameterSource
 from master.backup import client, file, offline
 from master.backup.accept import accept
 from master.core.state import registry as keys
-from master.registry.restoring import with_restoration
+from master.registry.restoring import as_new_cluster, with_restoration
 from mesos_py.base.human_units import format_size
 from mesos_py.cli import options
 from mesos_py.cli.output import printable
@@ -108,17 +108,28 @@ def inspect(path: Path, as_json: bool) -> None:
     is_flag=True,
     help="Continue the batch runs that were unfinished in the backup, which can repeat work.",
 )
+@click.option(
+    "--new-cluster",
+    is_flag=True,
+    help="Restore for a drill: with a new cluster ID, stopped jobs and no notifications.",
+)
 @_place_options
-def restore(path: Path, force: bool, resume_runs: bool, master: str | None, **where: Any) -> None:
+def restore(
+    path: Path, force: bool, resume_runs: bool, new_cluster: bool, master: str | None, **where: Any
+) -> None:
     """Replace the registry by the backup in FILE, entirely or not at all. For administrators.
 
     The masters keep running and elect a leader again. Later certificate revocations stay in force.
     """
+    if new_cluster and (force or resume_runs):
+        raise click.UsageError("--new-cluster cannot be combined with --force or --resume-runs")
     place = _offline_place(**where)
     with path.open("rb") as opened:
         source = file.read(opened, str(path))
         taken_ns = source.header.time.nanoseconds
         snapshot = with_restoration(source.snapshot, taken_ns, resume_runs=resume_runs)
+        if new_cluster:
+            snapshot = as_new_cluster(snapshot)
         if place is not None:
             policy_differs = offline.restore(place, source, snapshot, force=force)
         else:
@@ -126,7 +137,10 @@ def restore(path: Path, force: bool, resume_runs: bool, master: str | None, **wh
             with leader, options.naming_the_default(master):
                 policy_differs = client.restore(leader, source, snapshot, force=force)
     click.echo(f"restored the backup of {_time(source)}: {_contents(source)}")
-    if source.snapshot.jobs:
+    if new_cluster:
+        click.echo(f"the new cluster is {snapshot.cluster_id}")
+        click.echo("its jobs are stopped, and it sends no notifications")
+    elif source.snapshot.jobs:
         click.echo("check `mesos-py job status` in two minutes for runs that need your decision")
     if policy_differs:
         click.echo("kept later changes to the security policy; see `mesos-py security status`")

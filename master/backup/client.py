@@ -56,6 +56,8 @@ def restore(
         response = send(RestoreRequest(snapshot=packed, force=force, check_only=True))
         if response.done:
             return response
+        if snapshot.starts_new_cluster and not response.supports_new_cluster:
+            raise Refused("the leader is too old for --new-cluster; upgrade it")
         if attempts == _ATTEMPTS:
             raise Refused("the leader cannot store the backup, and restored nothing; see its log")
         put = partial(stub.RestoreUpload, timeout=PATIENCE_S, metadata=metadata)

@@ -82,7 +82,7 @@ async def restore(term: Term, request: RestoreRequest, caller: Caller) -> Restor
         cluster.registry.write(commit, lambda _: term.lease.end(), term.shell.now())
         term.shell.rearm()
         await term.lease.ended.wait()
-    return RestoreResponse()
+    return RestoreResponse(supports_new_cluster=True)
 
 
 async def _snapshot(term: Term) -> Snapshot:

@@ -24,6 +24,7 @@ from master.jobs import credentials, rewind, signals
 from master.jobs.child import Child
 from master.jobs.requests import Requests
 from master.jobs.streams import OwnerStreams
+from mesos_py.base.cluster_ids import is_drill
 from mesos_py.election.base import Backoff
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
 from mesos_py.model.job_credentials import PROBE_PATH
@@ -292,7 +293,10 @@ class JobHost:
             limits = grace_limits(self._shell.core.cluster)
             start.max_kill_grace_seconds = limits.max_seconds
             start.revocation_kill_grace_seconds = limits.revocation_seconds
-            start.notifications = self._notifications
+            if not is_drill(self._cluster.identity.record.id):
+                start.notifications = self._notifications
+            elif self._notifications:
+                log.warning("a cluster from `restore --new-cluster` sends no notifications")
             start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
         if (acls := self._guard.policy.authorizer) is not self._sent_acls:
             self._sent_acls, message.acls = acls, dump_acls(acls)

@@ -13,13 +13,14 @@ import uuid
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from master.core.state.registry import RESTORATION, SECURITY_POLICY
+from master.core.state.registry import AGENT, CLUSTER, MAINTENANCE, RESTORATION, SECURITY_POLICY
 from master.registry.base import RESTORING, Claimed, Operation, Storage
 from master.registry.restored_policy import policy_after_restore
 from master.registry.snapshot import Snapshot
+from mesos_py.base.cluster_ids import are_copies, drill_id
 from mesos_py.errors import Conflict
 from mesos_py.telemetry import logs
-from mesos_py.v1.registry_pb2 import Restoration
+from mesos_py.v1.registry_pb2 import Cluster, Restoration
 
 log = logs.get("master.registry")
 
@@ -35,6 +36,19 @@ def with_restoration(snapshot: Snapshot, backup_time_ns: int, *, resume_runs: bo
     return Snapshot(snapshot.epoch, {**snapshot.records, RESTORATION: record.SerializeToString()})
 
 
+def as_new_cluster(backup: Snapshot) -> Snapshot:
+    """Give the result of `with_restoration` a new cluster ID and no agents. Raises Conflict."""
+    if not backup.cluster_id:
+        raise Conflict("--new-cluster needs a backup with a cluster ID, which 0.3.0 did not store")
+    restoration = Restoration.FromString(backup.records[RESTORATION])
+    restoration.new_cluster = True
+    cluster = Cluster(id=drill_id(backup.cluster_id, restoration.id[:8]))
+    cluster.created.CopyFrom(restoration.restore_time)
+    records = {k: v for k, v in backup.records.items() if not k.startswith((AGENT, MAINTENANCE))}
+    records |= {CLUSTER: cluster.SerializeToString(), RESTORATION: restoration.SerializeToString()}
+    return Snapshot(backup.epoch, records)
+
+
 def is_newer(current: Snapshot, backup: Snapshot) -> bool:
     """Return whether `current` is from the same cluster as `backup`, and its epoch is not older."""
     same_cluster = bool(backup.cluster_id) and current.cluster_id == backup.cluster_id
@@ -43,12 +57,18 @@ def is_newer(current: Snapshot, backup: Snapshot) -> bool:
 
 def require_replaceable(current: Snapshot, backup: Snapshot, *, suspect: bool = False) -> None:
     """Raise Conflict if replacing `current` by `backup` needs --force."""
-    if data := current.user_data():
+    own = Cluster.FromString(current.records.get(CLUSTER, b""))
+    # A master that has lost its registry has the cluster's real ID among the former IDs.
+    if same := [each for each in (own.id, *own.former_ids) if are_copies(each, backup.cluster_id)]:
+        problem = f"belongs to cluster {same[0]}"
+    elif data := current.user_data():
         problem = f"holds {data}"
     elif is_newer(current, backup) and not suspect:
         problem = "is newer than the backup"
     else:
         return
+    if backup.starts_new_cluster:
+        raise Conflict(f"the registry {problem}; --new-cluster needs a new, empty master")
     raise Conflict(f"the registry {problem}; back it up, and pass --force to replace it")
 
 

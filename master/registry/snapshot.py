@@ -74,6 +74,11 @@ class Snapshot:
         return registry_pb2.Restoration.FromString(self.records.get(keys.RESTORATION, b"")).id
 
     @property
+    def starts_new_cluster(self) -> bool:
+        record = self.records.get(keys.RESTORATION, b"")
+        return registry_pb2.Restoration.FromString(record).new_cluster
+
+    @property
     def jobs(self) -> int:
         return sum("/" not in name for name in self.names(JOB))
 

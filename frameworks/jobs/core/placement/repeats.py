@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from frameworks.jobs.core.control import nights, runs, schedules
+from frameworks.jobs.core.control import attempts, jobs, nights, runs, schedules
 from frameworks.jobs.core.control.dependencies import find_parent
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.spec.job import BATCH
@@ -34,6 +34,8 @@ def on_rewind(s: State, rewind: Restoration) -> None:
         return
     time_s = rewind.restore_time.nanoseconds / 1e9
     for job in s.jobs.values():
+        if rewind.new_cluster:
+            _stop_for_drill(s, job)
         if (next_s := schedules.next_time_s(job)) is not None and next_s <= time_s:
             _pass_over_times(s, job, time_s)
         if rewind.resume_runs:
@@ -48,6 +50,15 @@ def on_rewind(s: State, rewind: Restoration) -> None:
     s.rewind.id = rewind.id
     s.journal.put(REWIND_KEY, rewind.id)
     s.journal.seal()
+
+
+def _stop_for_drill(s: State, job: Job) -> None:
+    """Stop a job and forget its tasks, because the original cluster still runs the job."""
+    for attempt in list(job.attempts.values()):
+        attempts.remove(s, job, attempt)
+        s.journal.seal()
+    if not job.stopped:
+        jobs.stop(s, job, "stopped by `registry restore --new-cluster`")
 
 
 def _pass_over_times(s: State, job: Job, until_s: float) -> None:

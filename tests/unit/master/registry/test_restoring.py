@@ -14,7 +14,7 @@ from mesos_py.errors import Conflict
 from mesos_py.security.authority import Authority
 from mesos_py.security.policy import contents
 from mesos_py.security.tls.revocation import parse_revocations
-from mesos_py.v1.registry_pb2 import Head
+from mesos_py.v1.registry_pb2 import Cluster, Head
 from mesos_py.v1.security_pb2 import Revision
 from tests.kit.master.backups import RECORDS
 from tests.kit.master.fake_tree import World
@@ -50,6 +50,19 @@ def test_later_state_of_the_same_cluster_needs_force_unless_it_is_suspect():
         restoring.require_replaceable(current, backup)
     restoring.require_replaceable(current, backup, suspect=True)
     restoring.require_replaceable(Snapshot(9, {"agent/1": b"", "owners": b""}), backup)
+
+
+@pytest.mark.parametrize("own", [Cluster(id="one"), Cluster(id="emptied", former_ids=["one"])])
+def test_new_cluster_cannot_replace_the_original_even_without_jobs(own):
+    backup = restoring.with_restoration(Snapshot(7, RECORDS), 0, resume_runs=False)
+    current = Snapshot(1, {"cluster": own.SerializeToString()})
+    with pytest.raises(Conflict, match="belongs to cluster one; --new-cluster needs"):
+        restoring.require_replaceable(current, restoring.as_new_cluster(backup), suspect=True)
+
+
+def test_new_cluster_needs_a_backup_with_a_cluster_id():
+    with pytest.raises(Conflict, match="cluster ID"):
+        restoring.as_new_cluster(restoring.with_restoration(Snapshot(7, {}), 0, resume_runs=False))
 
 
 def policy(authority, version, acls):
