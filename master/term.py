@@ -169,7 +169,7 @@ class Term:
             if state.is_suspect:
                 log.error("suspect registry", why=state.warning)
             else:
-                log.warning("the registry was accepted", cluster=state.record.id)
+                log.warning("the registry is no longer suspect", cluster=state.record.id)
         self.jobs.identity_changed()
 
     def stored(self, number: int) -> None:

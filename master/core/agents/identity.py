@@ -11,6 +11,11 @@ stay detectable however many changes and failovers follow.
 
 Such a leader is *suspect* until the operator restores a backup or accepts the registry. Either
 action is a *rewind*, after which earlier marks no longer raise suspicion.
+
+An agent that reports an unknown mark is a *dissenter*. A single dissenter may have got its mark
+from a copy of the cluster, so the other agents decide: a second dissenter confirms the loss, and an
+agent that agrees with the registry refutes the loss. Unless the loss is confirmed, the dissenter is
+refused, which preserves both its tasks and its mark.
 """
 
 from __future__ import annotations
@@ -25,6 +30,7 @@ from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.registry import AGENT, CLUSTER, PAST_USAGE, RESTORATION
 from mesos_py.base.clock import Now
+from mesos_py.base.cluster_ids import are_copies
 from mesos_py.errors import Unavailable, shortened
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
@@ -33,7 +39,7 @@ from mesos_py.v1 import registry_pb2 as reg
 MARK_S: Final = 1.0
 MAX_TERMS: Final = 100
 # The number of agents that are sent each new value of the registry's change counter. A few are
-# enough: one agent can reveal a lost registry, and each recipient must sync the value to disk.
+# enough: two agents can reveal a lost registry, and each recipient must sync the value to disk.
 WITNESSES_PER_MARK: Final = 32
 _MAX_FORMER_IDS: Final = 16
 _MAX_ID_LENGTH: Final = 64
@@ -59,7 +65,7 @@ def start(c: Cluster, remembered: reg.Position | None, now: Now) -> None:
         record.restoration_id = restoration.id
         _rewind(c, restoration, now)
     else:
-        if remembered is not None and not (state.is_suspect or continues(record, remembered)):
+        if remembered is not None and not (state.is_confirmed or continues(record, remembered)):
             _suspect(c, f"master {c.info.hostname}", remembered)
         _add_term(record, now)
     if state.is_suspect:
@@ -137,18 +143,59 @@ def observe(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
     state, record, seen = c.identity, c.identity.record, call.position
     if not (record.id and seen.cluster_id) or seen.cluster_id in record.former_ids:
         return
+    if are_copies(seen.cluster_id, record.id):
+        return
     if seen.cluster_id == record.id:
-        if state.is_suspect or state.is_chosen or _contains(record, seen.mark):
-            return
-    elif state.may_lack_agents:
+        if _dissents(c, seen):
+            _on_dissent(c, call, now)
+        else:
+            _on_agreement(c, call.agent_info.id.value, now)
+    elif state.is_confirmed or record.awaits_agents:
         _add_former_id(record, seen.cluster_id)
         _store(c, now, witnesses=0)
+    elif _proves_foreign_registry(c, call.agent_info.id.value, now):
+        _freeze(c, call, now)
+
+
+def _dissents(c: Cluster, seen: reg.Position) -> bool:
+    """Return whether a mark of this cluster is unknown, and no known loss explains the mark."""
+    state = c.identity
+    return not (state.is_confirmed or state.is_chosen or _contains(state.record, seen.mark))
+
+
+def _on_dissent(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
+    state, agent_id = c.identity, shortened(call.agent_info.id.value) or "?"
+    is_repeated = agent_id in state.dissenters
+    state.agreeing.discard(agent_id)
+    state.dissenters = _recent(c, state.dissenters, now) | {agent_id: now.monotonic_s}
+    if len(state.dissenters) > 1 or state.record.sole_dissenter not in ("", agent_id):
+        _freeze(c, call, now)
+    elif not (state.agreeing or state.is_suspect):
+        # Do not wait for the other agents: an outdated registry could kill tasks in the meantime.
+        has_others = any(each != agent_id for each in (*c.agents, *c.expected, *c.unreachable))
+        _freeze(c, call, now, sole_dissenter=agent_id if has_others else "")
+    elif not is_repeated:
+        # The mark may be from a newer leader. In that case this write fails and ends the term.
+        _store(c, now, witnesses=0)
+
+
+def _on_agreement(c: Cluster, agent_id: str, now: Now) -> None:
+    state = c.identity
+    if AGENT + agent_id not in c.registry:
         return
-    elif not _proves_foreign_registry(c, call.agent_info.id.value, now):
-        return
-    _suspect(c, f"agent {shortened(call.agent_info.hostname)}", seen)
-    _hold_offers(c, now)
-    _store(c, now)
+    state.agreeing.add(agent_id)
+    if state.record.sole_dissenter:
+        state.record.suspicion = state.record.sole_dissenter = ""
+        _resend_withheld(c, now)
+        _store(c, now)
+        recovery.pause_offers(c, now)
+        c.request_allocation(now)
+
+
+def _recent(c: Cluster, attempts: dict[str, float], now: Now) -> dict[str, float]:
+    """Return the entries of the refused agents that are still trying to register."""
+    since_s = now.monotonic_s - c.options.agent_timeout_s
+    return {key: at_s for key, at_s in attempts.items() if at_s > since_s}
 
 
 def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
@@ -160,9 +207,8 @@ def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
     if AGENT + agent_id in c.registry:
         # The registry knows this agent. If this leader had to create the cluster ID (`is_new`), the
         # registry must be an old copy, from before the cluster got its ID.
-        return state.is_new and not state.is_chosen
-    since_s = now.monotonic_s - c.options.agent_timeout_s
-    state.strays = {key: at_s for key, at_s in state.strays.items() if at_s > since_s}
+        return state.is_new and not state.is_chosen and state.agreeing <= {agent_id}
+    state.strays = _recent(c, state.strays, now)
     if len(state.strays) < _MAX_STRAYS:
         state.strays[shortened(agent_id)] = now.monotonic_s
     known = len(c.agents) + len(c.expected) + len(c.admissions)
@@ -172,9 +218,14 @@ def _proves_foreign_registry(c: Cluster, agent_id: str, now: Now) -> bool:
 def require_member(c: Cluster, call: agent_pb2.Call.Register) -> None:
     """Raise Unavailable if an agent belongs to another cluster. The agent keeps its tasks."""
     record, theirs = c.identity.record, call.position.cluster_id
+    if theirs == record.id and _dissents(c, call.position):
+        raise Unavailable(
+            "only this agent has seen changes that the registry lacks; if the agent comes from a "
+            "copy of this cluster, run it once with --recover cleanup, which ends its tasks"
+        )
     if not record.id or theirs in ("", record.id, *record.former_ids):
         return
-    if AGENT + call.agent_info.id.value not in c.registry:
+    if are_copies(theirs, record.id) or AGENT + call.agent_info.id.value not in c.registry:
         raise Unavailable(
             f"the agent belongs to cluster {shortened(theirs)}, and this is cluster {record.id}; "
             "correct its --master, or run it once with --recover cleanup, which ends its tasks"
@@ -201,6 +252,8 @@ def on_registered(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now:
     """Record that an agent has registered and reported its tasks."""
     state = c.identity
     (state.witnesses.add if call.HasField("position") else state.witnesses.discard)(agent_id)
+    if call.HasField("position") and not state.is_suspect:
+        state.agreeing.add(agent_id)
     if state.first_report_s is None:
         state.first_report_s = now.monotonic_s
     if state.record.rewind.id:
@@ -211,8 +264,15 @@ def on_registered(c: Cluster, agent_id: str, call: agent_pb2.Call.Register, now:
 # --- Suspicion -----------------------------------------------------------------------------------
 
 
-def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
+def _freeze(c: Cluster, call: agent_pb2.Call.Register, now: Now, sole_dissenter: str = "") -> None:
+    _suspect(c, f"agent {shortened(call.agent_info.hostname)}", call.position, sole_dissenter)
+    _hold_offers(c, now)
+    _store(c, now)
+
+
+def _suspect(c: Cluster, witness: str, seen: reg.Position, sole_dissenter: str = "") -> None:
     state, record = c.identity, c.identity.record
+    record.sole_dissenter = sole_dissenter
     theirs = seen.cluster_id[:_MAX_ID_LENGTH]
     if theirs == record.id:
         record.suspicion = f"it is older than the registry that {witness} has seen"
@@ -222,7 +282,8 @@ def _suspect(c: Cluster, witness: str, seen: reg.Position) -> None:
         _add_former_id(record, theirs)
     # Remember the cluster ID and change counter in `seen`, not those of the doubtful registry.
     # Otherwise this master would distrust the correct registry if the operator brings it back.
-    state.position = reg.Position(cluster_id=theirs, mark=seen.mark)
+    # Omit a sole dissenter's counter, or this master would confirm the loss after a restart.
+    state.position = reg.Position(cluster_id=theirs, mark=0 if sole_dissenter else seen.mark)
 
 
 def _add_former_id(record: reg.Cluster, cluster_id: str) -> None:
@@ -244,15 +305,19 @@ def accept(c: Cluster, done: Callable[[], None], now: Now) -> None:
         _rewind(c, choice, now)
         state.position = None
         state.reported.update(c.agents)
-        # Commands such as kills were withheld while the registry was in doubt. Make the affected
-        # agents re-register, which resends the commands that still apply.
-        for agent_id in sorted(state.withheld & c.agents.keys()):
-            liveness.force_reregistration(c, c.agents[agent_id], "the registry was accepted", now)
-        state.withheld.clear()
+        _resend_withheld(c, now)
         _await_agents(c, now)
         _store(c, now)
         recovery.resume_offers(c, now)
     c.registry.write({}, lambda _: done(), now)
+
+
+def _resend_withheld(c: Cluster, now: Now) -> None:
+    # Commands such as kills were withheld while the registry was in doubt. Make the affected
+    # agents re-register, which resends the commands that still apply.
+    for agent_id in sorted(c.identity.withheld & c.agents.keys()):
+        liveness.force_reregistration(c, c.agents[agent_id], "the registry is trusted again", now)
+    c.identity.withheld.clear()
 
 
 def _rewind(c: Cluster, choice: reg.Restoration, now: Now) -> None:
@@ -260,7 +325,7 @@ def _rewind(c: Cluster, choice: reg.Restoration, now: Now) -> None:
     _add_term(record, now)
     del record.terms[:-1]
     record.rewind.CopyFrom(choice)
-    record.rewind_mark, record.suspicion = record.terms[0].first, ""
+    record.rewind_mark, record.suspicion, record.sole_dissenter = record.terms[0].first, "", ""
     record.awaits_agents = c.identity.is_chosen = True
 
 

@@ -89,7 +89,7 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
     _restore_policies(c)
     _restore_agents(c, found, now)
     c.owners.restore(now)
-    _pause_offers(c, now)
+    pause_offers(c, now)
 
 
 def _read(key: str, value: bytes) -> reg.Agent | None:
@@ -232,7 +232,8 @@ def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
 # --- Hold-off ------------------------------------------------------------------------------------
 
 
-def _pause_offers(c: Cluster, now: Now) -> None:
+def pause_offers(c: Cluster, now: Now) -> None:
+    """Pause offers for a limited time, unless enough agents have re-registered."""
     c.recovery.held = not _enough_registered(c)
     if c.recovery.held:
         c.recovery.held_until_s = now.monotonic_s + c.options.allocation_recovery_timeout_s

@@ -88,6 +88,12 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
         _refuse(c, link, call, InvalidValue("epoch", call.epoch, reason))
         return
     identity.observe(c, call, now)
+    try:
+        # Check this before the epoch, so that another cluster's agent cannot end the leader term.
+        identity.require_member(c, call)
+    except Unavailable as error:
+        _refuse(c, link, call, error)
+        return
     if call.epoch > c.epoch:
         c.drop("agent-knows-newer-epoch", agent=call.agent_info.id.value, epoch=call.epoch)
         text = f"the agent has seen epoch {call.epoch}, and this master's is {c.epoch}"
@@ -102,7 +108,6 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
     info = pb.AgentInfo()
     info.CopyFrom(call.agent_info)
     try:
-        identity.require_member(c, call)
         checked = _validate(c, info, call)
         clones.require_original(c, call)
     except MesosPyError as error:

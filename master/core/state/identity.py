@@ -33,6 +33,8 @@ class Identity:
         is_chosen: Whether the operator restored or accepted the registry for this term.
         witnesses: The agents that are able to remember `position`.
         strays: The refused agents of other clusters, with the time of their last attempt.
+        agreeing: The agents that have arrived in this term and know of no change that is missing.
+        dissenters: The agents that know of a missing change, with the time of their last attempt.
         withheld: The agents from which an event was withheld because of `is_suspect`.
         reported: The agents whose tasks the job scheduler has yet to see after a restore or accept.
         first_report_s: When the first agent registered in this term.
@@ -46,6 +48,8 @@ class Identity:
     is_chosen: bool = False
     witnesses: set[str] = field(default_factory=set)
     strays: dict[str, float] = field(default_factory=dict)
+    agreeing: set[str] = field(default_factory=set)
+    dissenters: dict[str, float] = field(default_factory=dict)
     withheld: set[str] = field(default_factory=set)
     reported: set[str] = field(default_factory=set)
     first_report_s: float | None = None
@@ -55,9 +59,15 @@ class Identity:
     def is_suspect(self) -> bool:
         """Whether the registry seems empty, outdated or from another cluster.
 
-        This stays true until an operator restores a backup or accepts the registry.
+        This stays true until an operator restores a backup or accepts the registry. A suspicion
+        that is not confirmed also ends when an agent agrees with the registry.
         """
         return bool(self.record.suspicion)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the registry is suspect, and no agent can refute the suspicion."""
+        return self.is_suspect and not self.record.sole_dissenter
 
     @property
     def may_lack_agents(self) -> bool:
@@ -69,7 +79,9 @@ class Identity:
         """A message that says why the registry is distrusted and how to fix that, or ""."""
         if not self.is_suspect:
             return ""
+        other = "" if self.is_confirmed else "another agent agrees with the registry, or "
         return (
             f"the registry is suspect: {self.record.suspicion}. No task is started or killed until "
-            "an administrator runs `mesos-py registry restore` or `mesos-py registry accept`"
+            f"{other}an administrator runs `mesos-py registry restore` or "
+            "`mesos-py registry accept`"
         )

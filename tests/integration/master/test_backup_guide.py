@@ -3,8 +3,10 @@
 import json
 import random
 import re
+import select
 import shlex
 import shutil
+import socket
 from pathlib import Path
 
 import pytest
@@ -18,9 +20,10 @@ from tests.kit.waiting import until
 from tests.kit.zookeeper import NEEDS, Ensemble
 
 GUIDE = (Path(__file__).parents[3] / "docs/operations/backup.md").read_text()
-BACK_UP, RESTORE, OFFLINE, OFFLINE_ZK = command_blocks(GUIDE)
+BACK_UP, RESTORE, OFFLINE, OFFLINE_ZK, DRILL = command_blocks(GUIDE)
 # After a restore, jobs wait for a part of this time, in case more agents report their tasks.
 REREGISTER = "10s"
+WEB = 'name = "web"\ntype = "service"\ncommand = "exec sleep 1000"\ncpus = 0.1\n'
 JOB = """name = "payroll"
 type = "batch"
 command = "echo $PASSWORD"
@@ -66,6 +69,59 @@ def test_automatic_backup_rebuilds_a_master_that_lost_its_disk(tmp_path, front):
         assert "holds 2 jobs, role policies" in cluster.cli("registry", "restore", str(newest)).err
         cluster.start_agent(no_switch_user=ON)
         assert run(cluster, f"mesos-py job logs -f {name}") == "1500000 data\n"
+
+
+def spare_master(cluster, **flags):
+    flags["agent_reregister_timeout"] = "3s"
+    cluster.masters.append(spare := Daemon("master", "drill", cluster.directory, flags))
+    return spare.start(), f"127.0.0.1:{spare.port}"
+
+
+def test_agent_from_a_restored_copy_does_not_freeze_production(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        own = cluster.start_agent()
+        _, address = spare_master(cluster)
+        run(cluster, BACK_UP)
+        run(cluster, f"mesos-py registry restore --master {address} cluster.backup")
+        spare = cluster.start_agent("spare", master=address, tasks_on_exit="keep")
+        spare.stop()
+        spare.flags["master"] = cluster.address
+        spare.launch()
+        until(lambda: "only this agent has seen" in spare.log, LIMIT_S)
+        assert run(cluster, "mesos-py run echo launched") == "launched\n"
+
+        own.pause()
+        cluster.restart_master()
+        until(lambda: "suspect registry" in cluster.master.log, LIMIT_S)
+        cluster.restart_master()
+        own.resume()
+        assert run(cluster, "mesos-py run echo launched") == "launched\n"
+
+
+def test_drill_stops_the_jobs_notifies_nobody_and_cannot_replace_production(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as chat:
+        channels = tmp_path / "channels.toml"
+        channels.write_text(f'[channels.chat]\nurl = "json://127.0.0.1:{chat.getsockname()[1]}"')
+        (tmp_path / "web.toml").write_text(WEB)
+        with Cluster(tmp_path, notifications=str(channels)) as cluster:
+            cluster.start_agent(resources="cpus:2;mem:2048")
+            run(cluster, "mesos-py job apply --wait web.toml")
+            run(cluster, "mesos-py run -d --notify-via chat sleep 1000\n" * 2 + BACK_UP)
+            restore = shlex.split(DRILL.splitlines()[0])[1:]
+            assert "belongs to cluster" in cluster.cli(*restore).err
+            assert "cannot be combined" in cluster.cli(*restore, "--force").err
+            drill, address = spare_master(cluster, notifications=str(channels))
+            cluster.start_agent("spare", master=address)
+
+            def on_drill(block):
+                return run(cluster, re.sub("(?m)(?<=.)$", f" --master {address}", block))
+
+            assert "+drill-" in on_drill(DRILL)
+            until(lambda: "1/1" in on_drill("mesos-py job status"), LIMIT_S)
+            assert on_drill("mesos-py job submissions").count("1 cancelled") == 2
+            until(lambda: drill.log.count("notification dropped") == 2, LIMIT_S)
+            assert select.select([chat], [], [], 0)[0] == []
+            assert "cancelled" not in run(cluster, "mesos-py job submissions")
 
 
 class Elected(SecureCluster):

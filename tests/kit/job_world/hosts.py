@@ -210,6 +210,8 @@ class Host:
         self.cluster.after(self.cluster.random.uniform(0.1, 3), self.register)
 
     def receive(self, event):
+        if event.type == Event.REFUSED and not event.refused.final:
+            return  # The master closes the stream, and the agent retries.
         if event.type in (Event.REFUSED, Event.SHUTDOWN):
             self.partitioned = True
             self._input(self._core.on_master_shutdown, "removed")

@@ -3,6 +3,8 @@
 from master.core.agents import identity
 from master.core.state.registry import RESTORATION
 from master.jobs import rewind
+from master.registry.restoring import as_new_cluster
+from master.registry.snapshot import Snapshot
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1.jobs_pb2 import Input
 from tests.kit.job_world.world import World
@@ -52,6 +54,13 @@ class RewindWorld(World):
         record.restore_time.nanoseconds = int(self.now().wall_s * 1e9)
         records, jobs = snapshot
         self.replace_registry((records | {RESTORATION: record.SerializeToString()}, jobs), run_s)
+
+    def restore_as_new_cluster(self, snapshot):
+        records, jobs = snapshot
+        record = reg.Restoration(id=self.uuid().hex())
+        record.restore_time.nanoseconds = int(self.now().wall_s * 1e9)
+        backup = Snapshot(1, records | {RESTORATION: record.SerializeToString()})
+        self.replace_registry((as_new_cluster(backup).records, jobs), run_s=1)
 
     def accept(self):
         identity.accept(self.core.cluster, lambda: None, self.now())

@@ -4,26 +4,28 @@ import pytest
 
 from master.core.agents import identity, maintenance
 from master.core.agents.recovery import findings
+from mesos_py.base.cluster_ids import drill_id
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Call, Event
 from mesos_py.v1.registry_pb2 import Position
 from tests.kit.job_world.rewinds import RewindWorld
-from tests.kit.job_world.world import service
+from tests.kit.job_world.world import batch, service
 
 pytestmark = pytest.mark.long
 
 FOREIGN = Position(cluster_id="other", mark=1)
+FROM_A_COPY = Position(cluster_id="m0", mark=2**62)
 
 
 class Visitor:
     """An agent that registers once, with a task of a framework that never subscribes."""
 
-    def __init__(self, world, name, position):
+    def __init__(self, world, name, position, epoch=0):
         self.events, self.link = [], world.connect(self)
         cpus = Resources.of(cpus=1).to_proto()
         info = pb.AgentInfo(hostname=name, id={"value": name}, resources=cpus)
-        call = Call.Register(agent_info=info, position=position)
+        call = Call.Register(agent_info=info, position=position, epoch=epoch)
         framework = call.frameworks.add(id={"value": "f"}, name="f", user="nobody")
         call.tasks.add(
             task_id={"value": name},
@@ -200,3 +202,134 @@ def test_maintenance_that_has_ended_since_the_backup_shuts_down_no_agent(world):
     assert "down for maintenance" in event.refused.message
     assert not (event.refused.final)
     assert not (event.refused.shut_down)
+
+
+def restart(world):
+    world.memory = world.identity.position or world.memory
+    world.fail_over()
+
+
+def test_agent_from_a_copy_is_refused_while_another_agent_agrees(world):
+    for _ in range(3):
+        [event] = Visitor(world, "spare", FROM_A_COPY, epoch=9).events
+
+    assert "only this agent has seen" in event.refused.message
+    assert (event.refused.final, event.refused.shut_down) == (False, False)
+    world.deploy(service())
+    assert world.alive()
+
+
+@pytest.mark.parametrize("away_s", [1, 100])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_agreeing_agent_ends_the_suspicion_of_an_agent_that_came_first(world, restarts, away_s):
+    world.deploy(service())
+    [task] = world.alive()
+    world.hosts["h0"].partition()
+    restart(world)
+    assert Visitor(world, "spare", FROM_A_COPY).types == [Event.REFUSED]
+    world.run_for(away_s)
+    if restarts:
+        restart(world)
+    assert Visitor(world, "stray", FOREIGN).types == [Event.REFUSED]
+    assert "until another agent agrees" in world.identity.warning
+
+    world.hosts["h0"].heal()
+    world.run_for(5)
+    Visitor(world, "spare", FROM_A_COPY)
+    world.deploy(service("second"))
+    assert world.alive() == world.launches()
+    assert (task.alive, len(world.alive())) == (True, 2)
+
+    restart(world)
+    assert not world.identity.is_suspect
+
+
+def test_agents_that_come_from_copies_at_different_times_do_not_add_up(world):
+    Visitor(world, "first", FROM_A_COPY)
+    world.run_for(60)
+    Visitor(world, "second", FROM_A_COPY)
+
+    assert not world.identity.is_suspect
+
+
+def test_own_agent_with_another_cluster_id_does_not_outvote_an_agreeing_agent(world):
+    Visitor(world, "spare", Position())
+    world.run_for(1)
+    Visitor(world, "spare", FOREIGN)
+
+    assert not world.identity.is_suspect
+
+
+def rolled_back():
+    """Return a world whose registry lacks a service. All agents are away, and h0 missed it too."""
+    world = RewindWorld(3)
+    world.hosts["h0"].partition()
+    snapshot = world.snapshot()
+    world.deploy(service(instances=2, max_per={"hostname": 1}))
+    world.set_role("lost", weight=2)
+    world.run_for(2)
+    for host in world.hosts.values():
+        host.partition()
+    world.replace_registry(snapshot, run_s=1)
+    return world
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("order", ["012", "102", "120"])
+def test_two_agents_reveal_a_rollback_although_a_third_agrees(order, restarts):
+    world = rolled_back()
+    for number in order:
+        world.hosts[f"h{number}"].heal()
+        world.run_for(5)
+        if restarts:
+            restart(world)
+    world.run_for(600)
+
+    assert world.identity.is_confirmed
+    assert (len(world.core.cluster.agents), len(world.alive())) == (3, 2)
+
+
+def test_new_agent_does_not_refute_a_rollback_and_accept_admits_the_only_witness():
+    world = rolled_back()
+    world.hosts["h1"].heal()
+    world.run_for(5)
+    world.add_host()
+    world.run_for(600)
+    assert world.identity.is_suspect
+
+    world.accept()
+
+    assert world.core.cluster.agents[world.hosts["h1"].id].connected
+    assert len(world.alive()) == 2
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_any_number_of_agents_from_a_drill_are_refused(world, is_restored):
+    if is_restored:
+        world.restore(world.snapshot(), run_s=1)
+    position = Position(cluster_id=drill_id("m0", "1"), mark=1)
+    for name in ("a", "b", "c", world.hosts["h0"].id):
+        [event] = Visitor(world, name, position).events
+        assert "belongs to cluster m0+drill-1" in event.refused.message
+
+    assert not world.identity.is_suspect
+
+
+def test_drill_refuses_the_original_agents_and_runs_only_the_jobs_that_are_started(world):
+    world.deploy(service(replace_after="never"))
+    world.apply(batch("nightly", schedule={"every": "1m"}))
+    world.apply(batch("unfinished", command="forever", instances=3, parallel=1))
+    world.run_for(5)
+    before = world.alive()
+
+    world.restore_as_new_cluster(world.snapshot())
+    spare = world.add_host()
+    world.run_for(300)
+    assert list(world.core.cluster.agents) == [spare.id]
+    assert world.launches() == world.alive() == before
+
+    world.post("web", "start")
+    world.run_for(10)
+    restart(world)
+    world.run_for(60)
+    assert [each.host for each in world.alive() if each not in before] == [spare]
