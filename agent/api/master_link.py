@@ -281,6 +281,9 @@ class MasterLink:
             return
         if message.epoch < self._epoch:
             text = f"events of stale epoch {message.epoch} (current: {self._epoch})"
+            if reason := message.events[0].refused.message:
+                # Another cluster's master can have a lower epoch, and its refusal says what to do.
+                text += f", and refused this agent: {reason}"
             conversation.cut(Refused(f"{self._address} sent {text}"))
             return
         if not self._registered:
