@@ -235,7 +235,7 @@ def _describe(agents: Sequence[Row]) -> list[str]:
     for row in agents[:_MAX_LISTED]:
         text = f"agent {agent_name(row['hostname'])} is {row['state']}"
         if row["policy"] is None or row["policy"]["version"] is None:
-            if row["state"] != "expected":
+            if row["state"] == "connected":
                 text += " and reports no policy; upgrade it, or give it --security-dir"
         else:
             text += f" and has policy {policy_text(row)}"
