@@ -172,7 +172,8 @@ Framework metrics cover the oldest {MAX_FRAMEWORKS:,} frameworks. The built-in a
 
 The label `name` is the job's name. A job's counters survive a master failover. A stopped
 job wants no instances, and has neither `job_update` nor `job_last_run_failed`. `recurring` is
-`true` if the job has `schedule` or `after`. See also
+`true` if the job has `schedule` or `after`. Submissions have only `job_waiting_instances`, summed
+per role with an empty `name`. See also
 [monitoring jobs](cluster/monitoring.md#jobs).
 
 {_table(catalog.JOBS)}

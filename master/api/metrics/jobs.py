@@ -64,8 +64,15 @@ class JobMetrics:
         jobs = [each for each in listing["jobs"] if _is_visible(caller, each)]
         for labels, count in Counter((each["type"], each["state"]) for each in jobs).items():
             yield "jobs", labels, count
+        # Every submission has a new name, so series per submission would pile up in Prometheus.
+        waiting: Counter[str] = Counter()
         for each in jobs:
-            yield from _job_samples(each)
+            if each.get("submission") and not (each["schedule"] or each["after"]):
+                waiting[each["role"]] += each["waiting"]
+            else:
+                yield from _job_samples(each)
+        for role, count in waiting.items():
+            yield "job_waiting_instances", ("", role), count
 
 
 async def _list_jobs(host: JobHost) -> _Json | None:

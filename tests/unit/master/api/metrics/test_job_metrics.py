@@ -71,6 +71,13 @@ async def test_each_job_type_exports_its_own_series():
     }
 
 
+async def test_submissions_share_one_series_per_role():
+    runs = [NIGHTLY | {"name": f"run-{n}", "submission": n, "schedule": None} for n in (1, 2, 3)]
+    found = await scrape(host_of(*runs))
+    labelled = {name: value for name, value in found.items() if " " in name}
+    assert labelled == {"jobs batch running": 3, "job_waiting_instances  shop": 3}
+
+
 async def test_stopped_jobs_export_nothing_that_alerts():
     found = await scrape(host_of(WEB | {"state": "stopped"}, NIGHTLY | {"state": "stopped"}))
     assert found["job_wanted_instances web shop"] == 0
