@@ -9,6 +9,7 @@ from master.core.frameworks import executor_messages, framework_lifecycle, stand
 from master.core.offers import accept, inverse_offers, offer_lifecycle, operation_status
 from master.core.roles import needs
 from master.core.state.cluster import Cluster
+from master.core.state.outbox import TORN_DOWN
 from master.core.state.records import Framework
 from master.core.tasks import reconcile
 from master.core.transactions import commit, watch
@@ -55,7 +56,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     Call.WATCH_CELL: lambda c, f, call, now: watch.watch(c, f, call.watch_cell, now),
     Call.ACKNOWLEDGE_CELL: lambda c, f, call, now: watch.acknowledge(c, f),
     Call.COMMIT: lambda c, f, call, now: commit.commit(c, f, call.commit, now),
-    Call.TEARDOWN: lambda c, f, call, now: framework_lifecycle.remove(c, f, "was torn down", now),
+    Call.TEARDOWN: lambda c, f, call, now: framework_lifecycle.remove(c, f, TORN_DOWN, now),
 }
 
 

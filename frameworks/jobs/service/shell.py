@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from frameworks.jobs.core import api
 from frameworks.jobs.core.control import rights
 from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.marathon.api import adapter, calls
 from frameworks.jobs.service.courier import Courier
 from frameworks.jobs.service.polls import LongPolls, poll_key, response_for
@@ -49,6 +51,7 @@ class Shell:
             default_user=_own_user(),
         )
         self._core.on_error = _log_failure
+        self._core.state.on_event, self._core.state.on_crash = _log_event, _log_crash
         self._core.grace_limits = GraceLimits(
             max_seconds=first.start.max_kill_grace_seconds,
             revocation_seconds=first.start.revocation_kill_grace_seconds,
@@ -178,6 +181,24 @@ def _own_user() -> str:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return "nobody"
+
+
+def _log_event(job: Job, message: str) -> None:
+    # One-off batch jobs are too many to log by default.
+    write = log.info if job.type != BATCH or job.current.has_trigger else log.debug
+    write("job event", job=job.name, what=message)
+
+
+def _log_crash(job: Job, attempt: Attempt) -> None:
+    # Log only failures 1, 2, 4, 8 and so on, so that a crash loop cannot flood the log.
+    if (count := attempt.failures + 1).bit_count() == 1:
+        log.warning(
+            "instance failed",
+            job=job.name,
+            index=attempt.index,
+            in_a_row=count,
+            why=attempt.message,
+        )
 
 
 def _log_failure(job: str, error: Exception) -> None:

@@ -18,6 +18,7 @@ from master.api.frontend import channel
 from master.api.frontend.channel import Channel
 from master.api.http2 import frames
 from master.api.http2.handlers import trailer_of
+from master.api.runtime.links import log_closed
 from master.api.stream_handler import StreamHandler, Streams
 from mesos_py.errors import MesosPyError
 from mesos_py.security.caller import Caller
@@ -202,7 +203,7 @@ class RemoteLinks:
 
     def close(self, link: int, reason: str) -> None:
         if link in self._open and link not in self._closing:
-            log.info("link closed", link=link, peer=self._open[link][1], reason=reason)
+            log_closed(link, self._open[link][1], reason)
             self._closing.add(link)
             self._links.put_remote(link, None)
 

@@ -11,6 +11,7 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 
 from master.api.runtime.batch_encoding import ENTRY_HEADS, MAX_JOINED_BYTES
 from master.api.runtime.link import Link
+from master.core.state.outbox import TORN_DOWN
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.transport.outbox import Outbox
@@ -264,7 +265,7 @@ class Links:
         if link >= _FIRST_REMOTE:
             self._outlets[(link >> _OUTLET_SHIFT) - 1].remote.close(link, reason)
         elif (to := self._links.get(link)) is not None:
-            log.info("link closed", link=link, peer=to.peer, reason=reason)
+            log_closed(link, to.peer, reason)
             if self._held:
                 self._queue(link, self._held.pop(link, []))
             to.queue.close(reason)
@@ -280,3 +281,9 @@ class Links:
 
     def dropped(self, reason: str, **ids: object) -> None:
         log.warning("dropped", reason=reason, **ids)
+
+
+def log_closed(link: int, peer: str, reason: str) -> None:
+    """Log that the master closed a stream. A framework's normal end is only a debug message."""
+    write = log.debug if reason.endswith(TORN_DOWN) else log.info
+    write("link closed", link=link, peer=peer, reason=reason)

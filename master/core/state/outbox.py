@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from mesos_py.v1 import agent_pb2, scheduler_pb2
+
+# Why a framework is removed at its own request, as at the end of every `mesos-py run`.
+TORN_DOWN: Final = "was torn down"
 
 
 class Outbox(Protocol):

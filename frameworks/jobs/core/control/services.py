@@ -127,6 +127,7 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         return
     job.last_failure = job.ended[-1] | {"version_time": job.version_of(attempt).time_s}
     s.count(job, "failures")
+    s.on_crash(job, attempt)
     if not attempt.proven:
         job.suspects[attempt.agent_id] = s.now_s
     delay_s = job.spec.backoff.delay_s(attempt.failures)

@@ -122,6 +122,9 @@ class State:
         self.time_limits: dict[str, TimeLimits] = {}
         self.gpu_bounds: list[Bound] = []
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
+        # Called with each event of a job's history, and with each failed instance of a service.
+        self.on_event: Callable[[Job, str], None] = lambda job, message: None
+        self.on_crash: Callable[[Job, Attempt], None] = lambda job, attempt: None
         self.started_s, self.resumed = now.monotonic_s, bool(self.jobs)
         self.clock_set_s = now.monotonic_s
         self._of_account: dict[Account, Framework] = {}
@@ -204,6 +207,7 @@ class State:
         """Add an event to a job's history, and store the job."""
         job.events.append({"time": self.now.wall_s, "message": shortened(message, MAX_MESSAGE)})
         del job.events[:-MAX_EVENTS]
+        self.on_event(job, job.events[-1]["message"])
         self.save(job)
 
     def count(self, job: Job, total: str, by: int = 1) -> None:
