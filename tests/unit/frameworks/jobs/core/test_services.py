@@ -165,6 +165,24 @@ def test_unreachable_instance_is_replaced_only_after_replace_after(replace_after
     assert (len(world.endpoints()), world.status()["failures"]) == (1, 0)
 
 
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_only_instance_is_kept_if_its_agent_returns_before_a_replacement_starts(fails_over):
+    world = World(1)
+    world.deploy(service(replace_after="2s", **HTTP))
+    [task] = world.alive()
+    task.host.partition()
+    world.run_for(AGENT_TIMEOUT_S + 15)
+    assert world.status()["tasks"] == []
+    if fails_over:
+        world.fail_over()
+
+    task.host.heal()
+    world.run_for(60)
+
+    assert world.alive() == world.launches() == [task]
+    assert len(world.endpoints()) == 1
+
+
 def test_instance_that_is_never_replaced_moves_once_its_agent_is_marked_gone():
     world = World()
     world.deploy(service(replace_after="never"))
