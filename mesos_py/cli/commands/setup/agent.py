@@ -12,6 +12,7 @@ from typing import Final
 import click
 
 from mesos_py.base.address import Address, parse_address
+from mesos_py.cli.commands.setup import own_name
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
@@ -46,6 +47,11 @@ _RETRY_S: Final = 2.0
     metavar="HOST",
     help="Name or IP address by which masters and users reach this host.  [default: the host name]",
 )
+@click.option(
+    "--address",
+    metavar="IP",
+    help="Address to put in place of 127.0.1.1 in /etc/hosts.  [default: the one towards a master]",
+)
 @click.option("--force", is_flag=True, help="With --undo, kill the tasks that still run.")
 @pass_host
 def command(
@@ -57,6 +63,7 @@ def command(
     dry_run: bool,
     undo: bool,
     name: str | None,
+    address: str | None,
     force: bool,
 ) -> None:
     """Create a key, get a certificate from the masters, and start the agent under systemd.
@@ -71,7 +78,9 @@ def command(
     if force and not undo:
         raise InvalidValue("--force", "true", "requires --undo")
     if undo:
-        refuse_with_undo(join=join, set=assignments, name=name)
+        refuse_with_undo(join=join, set=assignments, name=name, address=address)
+    if address is not None and address not in own_name.addresses():
+        raise InvalidValue("--address", address, "is not an IPv4 address of this host")
     token = read_token(join, "agent")
     with host.changing(dry_run=dry_run):
         agent = Daemon(host, "agent", "root")
@@ -79,7 +88,7 @@ def command(
             _undo(agent, force=force)
         else:
             _configure(agent, token, name, assignments)
-            _install(agent, token, wait_s)
+            _install(agent, token, address, wait_s)
 
 
 def _configure(
@@ -118,11 +127,12 @@ def default_pids_limit(host: Host) -> int:
     return max(_MIN_PIDS, min(_PIDS_PER_CORE * (os.cpu_count() or 1), pool // 8))
 
 
-def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
+def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s: float) -> None:
     host, name = agent.host, agent.settings["hostname"]
     if host.dry_run:
         click.echo("A dry run does not ask the masters for a certificate, their CA or their list.")
         agent.install()
+        own_name.publish(host, name, address, list(token.master_ids) if token else [])
         agent.write(agent.directory / KEY_FILE, agent.own_key())
         agent.start()
         return
@@ -140,6 +150,7 @@ def _install(agent: Daemon, token: JoinToken | None, wait_s: float) -> None:
     if learned and set(learned.hosts) != set(reply.masters):
         agent.request_restart()
         host.remove(agent.work_dir / MASTERS_FILE)
+    own_name.publish(host, name, address, reply.masters)
     # The agent writes this file when it has registered.
     port_file = host.runtime / "agent.port"
     if agent.will_start:
@@ -246,6 +257,7 @@ def _undo(agent: Daemon, *, force: bool) -> None:
             # its tasks and its agent ID.
             flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
             host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
+    own_name.restore(host, agent.settings.get("hostname", ""))
     agent.uninstall()
 
 
