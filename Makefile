@@ -16,6 +16,8 @@ PARTS ?=
 LIMIT_MINUTES ?=
 # make test-vm-cluster STAGE=install
 STAGE ?=
+# make dist EXTRAS='dask s3'
+EXTRAS ?=
 # make bench NAME=launch
 NAME ?=
 # make chaos MINUTES=30 SEED=7; the seed is random by default
@@ -24,7 +26,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check docs-serve format lint types test test-system test-frozen release-check test-full test-extended test-http test-versions fresh-seeds test-current test-chroot test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled coverage chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check docs-serve format lint types test test-system test-frozen release-check test-full test-extended test-http test-versions fresh-seeds test-current test-chroot test-vm test-vm-cluster test-training test-slurm test-compiled test-fast compile compiled dist coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -119,6 +121,9 @@ compile: setup ## compile this checkout's master with mypyc; needs a C compiler
 
 compiled: setup ## build a wheel with the compiled master into dist/
 	@MESOS_PY_COMPILED=1 $(BIN)/python -m pip wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
+
+dist: setup ## build the archive for `setup hosts` into dist/; needs micromamba and a C compiler
+	@$(BIN)/python -m tools.archive $(EXTRAS)
 
 test-compiled: compile ## run the master's property tests on the compiled modules
 	@MESOS_PY_COMPILED=1 HYPOTHESIS_PROFILE=ci $(BIN)/python -m pytest -q -p tests.kit.compiled \

@@ -1,0 +1,1 @@
+"""`setup hosts`, which installs and upgrades a cluster over SSH."""

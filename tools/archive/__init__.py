@@ -1,0 +1,1 @@
+"""Build the self-contained archive that `mesos-py setup hosts` installs."""
