@@ -5,18 +5,23 @@ from __future__ import annotations
 import click
 
 from mesos_py.cli.commands.setup import agent, master, tokens
+from mesos_py.cli.commands.setup.hosts.command import command as hosts_command
 from mesos_py.cli.summaries import SUMMARIES
 
 
 @click.group(
     short_help=SUMMARIES["setup"],
-    commands=[tokens.cluster, tokens.token, master.command, agent.command],
+    commands=[hosts_command, tokens.cluster, tokens.token, master.command, agent.command],
 )
 def command() -> None:
     """Install a secure cluster as systemd services.
 
     \b
     Examples:
+      mesos-py setup hosts gpu1 gpu2 gpu3          # all steps, over SSH
+
+    \b
+    Or step by step, with join tokens:
       mesos-py setup cluster prod m1               # on your own machine
       mesos-py setup master --join m1.token        # on m1, as root
       mesos-py setup agent --join agents.token     # on each agent, as root

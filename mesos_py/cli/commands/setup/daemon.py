@@ -37,6 +37,14 @@ def new_key() -> bytes:
     return certificates.pem_of_key(certificates.new_key())
 
 
+def flags_class(kind: str) -> type[Any]:
+    """Return the class that declares the flags of the master or the agent."""
+    command = main.group.get_command(click.get_current_context(), kind)
+    assert isinstance(command, MesosCommand)
+    assert command.flags_class is not None
+    return command.flags_class
+
+
 class Daemon(Service):
     """The systemd service of a master or an agent.
 
@@ -98,10 +106,7 @@ class Daemon(Service):
 
     @property
     def _flags_class(self) -> type[Any]:
-        command = main.group.get_command(click.get_current_context(), self.kind)
-        assert isinstance(command, MesosCommand)
-        assert command.flags_class is not None
-        return command.flags_class
+        return flags_class(self.kind)
 
     def _config_text(self) -> str:
         lines = [f"{MARK} Change a flag with `mesos-py setup {self.kind} --set FLAG=VALUE`."]

@@ -16,6 +16,14 @@ from mesos_py.security.joining.token import PREFIX, JoinToken, parse_token
 dry_run_option: Final = click.option(
     "--dry-run", is_flag=True, help="Show what would change, and change nothing."
 )
+wait_option: Final = click.option(
+    "--wait",
+    "wait_s",
+    type=DURATION,
+    default="2m",
+    show_default=True,
+    help="How long to wait for each step, such as the start of the daemon.",
+)
 _DAEMON_OPTIONS: Final = (
     click.option(
         "--join",
@@ -29,14 +37,7 @@ _DAEMON_OPTIONS: Final = (
         multiple=True,
         help="Set a flag of the daemon. FLAG= restores its default. Repeatable.",
     ),
-    click.option(
-        "--wait",
-        "wait_s",
-        type=DURATION,
-        default="2m",
-        show_default=True,
-        help="How long to wait for each step, such as the start of the daemon.",
-    ),
+    wait_option,
     dry_run_option,
     click.option(
         "--undo",

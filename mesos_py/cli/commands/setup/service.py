@@ -16,6 +16,10 @@ from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
 # The first line of the systemd units and configuration files that `setup` may replace and remove.
 MARK: Final = "# Written by `mesos-py setup`."
+MANUAL: Final = (
+    "is from a manual installation, which `mesos-py setup` does not change; follow "
+    '"Move to setup" in docs/operations/manual-install.md'
+)
 _POLL_S: Final = 0.5
 _MAX_RESTARTS: Final = 3
 # systemd logs these lines for each task that outlives the agent.
@@ -41,9 +45,7 @@ def unit_path(field: str, path: Path) -> str:
 def require_ours(host: Host, path: Path) -> None:
     """Raise Conflict if a file exists that `setup` did not write."""
     if path.exists() and MARK.encode() not in host.read(path):
-        raise Conflict(
-            f"{path} is from a manual installation, which `mesos-py setup` does not change"
-        )
+        raise Conflict(f"{path} {MANUAL}")
 
 
 class Service:

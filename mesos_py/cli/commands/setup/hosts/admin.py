@@ -1,0 +1,77 @@
+"""Act on a running cluster with the administrator's identity from its security directory."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+import click
+
+from mesos_py.base.address import Address
+from mesos_py.cli.commands.setup.daemon import HTTP_PORT
+from mesos_py.errors import Unavailable
+from mesos_py.http import blocking
+from mesos_py.security.authority import ADMIN
+from mesos_py.security.identity import CA_FILE, Identity
+
+_POLL_S: Final = 2.0
+# The masters probe ZooKeeper periodically, so `doctor` can report a problem that is already over.
+_SETTLE_S: Final = 45.0
+
+
+class Admin:
+    """The command line of the cluster's administrator."""
+
+    def __init__(self, directory: Path, wait_s: float) -> None:
+        self.identity = directory.absolute() / ADMIN
+        self._wait_s = wait_s
+
+    def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run `mesos-py` on this machine, and capture its output."""
+        # The caller's variables may point at another cluster.
+        env = {k: v for k, v in os.environ.items() if not k.startswith(("MESOS_", "PYTHONHOME"))}
+        argv = [sys.executable, "-Pm", "mesos_py.cli", f"--identity={self.identity}", *arguments]
+        return subprocess.run(argv, env=env, input="", capture_output=True, text=True, check=False)
+
+    def leader(self, masters: Iterable[str]) -> str | None:
+        """Return the name of the leading master, if any master knows it."""
+        context = Identity(ca_file=self.identity / CA_FILE).ssl_context()
+        for name in masters:
+            with contextlib.suppress(*blocking.FAILURES):
+                connection = blocking.connection_to(Address(name, HTTP_PORT), 5, context)
+                if url := blocking.request(connection, "GET", "/redirect").headers["Location"]:
+                    return str(urlsplit(url).hostname)
+        return None
+
+    def wait_for_agents(self, names: Collection[str]) -> None:
+        """Wait until there is a leader to which these agents are connected. Raises Unavailable."""
+        deadline_s = time.monotonic() + self._wait_s
+        while True:
+            if (done := self.run("agents", "--json")).returncode:
+                problem = f"this machine cannot query the cluster: {done.stderr.strip()}"
+            else:
+                rows = (each for each in json.loads(done.stdout) if each["state"] == "connected")
+                if not (absent := set(names) - {each["hostname"] for each in rows}):
+                    return
+                problem = f"these agents are not connected: {', '.join(sorted(absent))}"
+            if time.monotonic() > deadline_s:
+                raise Unavailable(problem)
+            time.sleep(_POLL_S)
+
+    def require_health(self) -> None:
+        """Run `doctor`, and print its report unless it passes. Raises Unavailable on a problem."""
+        deadline_s = time.monotonic() + min(_SETTLE_S, self._wait_s)
+        while (done := self.run("doctor")).returncode == 1 and time.monotonic() < deadline_s:
+            time.sleep(_POLL_S)
+        report = (done.stdout + done.stderr).strip()
+        click.echo(report if done.returncode else f"doctor: {done.stdout.splitlines()[-1]}")
+        if done.returncode == 1:
+            raise Unavailable("the hosts are set up, but `mesos-py doctor` reports a problem")

@@ -1,0 +1,107 @@
+"""What `files/probe.sh` reports about a host, and the conclusions from that report. No I/O."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from mesos_py.cli.commands.setup.hosts import release
+from mesos_py.cli.commands.setup.hosts.release import Release
+from mesos_py.cli.commands.setup.service import MANUAL
+from mesos_py.config import textfiles
+
+KINDS: Final = ("master", "agent")
+CDI_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
+_NEEDED_MB: Final = 1024
+_MAX_CLOCK_ERROR_S: Final = 300
+
+
+class Facts:
+    """The state of one host before any change. `facts[name]` is "" if the probe found nothing."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        self._values = values
+
+    @classmethod
+    def parse(cls, output: str) -> Facts:
+        found = re.findall(r"^fact (\S+) (\S+)$", output, re.M)
+        return cls({k: base64.b64decode(v).decode(errors="replace").strip() for k, v in found})
+
+    def __getitem__(self, name: str) -> str:
+        return self._values.get(name, "")
+
+    def settings(self, kind: str) -> dict[str, Any]:
+        """Return the flags of the host's master or agent, which are empty without that daemon."""
+        source = f"/etc/mesos-py/{kind}.conf"
+        return dict(
+            textfiles.parse_toml("config", self[f"{kind}.config"], source=source).get(kind, {})
+        )
+
+    def other_program(self, kind: str, wanted: Release) -> str:
+        """Return the program that a daemon runs if it is from another release, or else ""."""
+        return "" if (program := self[f"{kind}.program"]) == wanted.program else program
+
+    def newer_release(self, wanted: Release) -> str:
+        """Return the name of the host's release if it is newer than `wanted`, or else ""."""
+        texts = (self[f"{kind}.release"] for kind in KINDS if self.other_program(kind, wanted))
+        found = (release.parse(text, release.RELEASES) for text in texts if text)
+        return next((each.name for each in found if each.order > wanted.order), "")
+
+    def problems(self, wanted: Release, ca: str, now_s: float) -> Iterator[str]:
+        """Yield the reasons why the host cannot run `wanted` in the cluster that trusts `ca`."""
+        if self["machine"] != wanted.machine:
+            yield f"its processor is {self['machine']}, but the archive is for {wanted.machine}"
+        if tuple(map(int, re.findall(r"\d+", self["libc"]))) < release.MIN_GLIBC:
+            needed = ".".join(map(str, release.MIN_GLIBC))
+            yield f"it has {self['libc'] or 'no glibc'}, but the archive needs glibc {needed}"
+        if not self["systemd"]:
+            yield "it does not run systemd; see docs/operations/manual-install.md"
+        yield from (
+            f"{tool} is not installed" for tool in ("tar", "gzip") if tool not in self["tools"]
+        )
+        free_mb = int(["0", *re.findall(r"\d+", self["free_mb"])][-1])
+        if free_mb < _NEEDED_MB and wanted.name not in self["releases"].split():
+            yield f"/opt has {free_mb} MB free, but needs {_NEEDED_MB} MB"
+        if (error_s := abs(int(self["time"] or 0) - now_s)) > _MAX_CLOCK_ERROR_S:
+            yield f"its clock differs from yours by {error_s:.0f} s, which breaks certificates"
+        for kind in KINDS:
+            if manual := self[f"{kind}.manual"]:
+                yield f"{manual.split()[0]} {MANUAL}"
+            elif (own := _certificates(self[f"{kind}.ca"])) and own.isdisjoint(_certificates(ca)):
+                yield f"its {kind} belongs to another cluster; pass that cluster's --security-dir"
+
+    @property
+    def gpus(self) -> list[str]:
+        return [] if self["gpus"] == "failed" else self["gpus"].splitlines()
+
+    def gpu_flags(self, assignments: Sequence[str]) -> list[str]:
+        """Return the flags that offer a new agent's GPUs, unless the operator has chosen others."""
+        given = dict(each.split("=", 1) for each in assignments)
+        if not self.gpus or self.settings("agent") or "devices" in given:
+            return []
+        if self["cdi"] or "nvidia-ctk" in self["tools"]:
+            return [CDI_DEVICES]
+        if "gpus" in (resources := given.get("resources", "")):
+            return ["devices=gpus"]
+        return ["devices=gpus", f"resources=gpus:{len(self.gpus)};{resources}".rstrip(";")]
+
+    def describe_gpus(self) -> str:
+        models = ", ".join(f"{count} x {name}" for name, count in Counter(self.gpus).items())
+        return models or ("GPUs unknown" if self["gpus"] else "no GPUs")
+
+    def gpu_warning(self, assignments: Sequence[str]) -> str:
+        """Return why the agent will not offer or isolate the host's GPUs, or ""."""
+        flags = self.gpu_flags(assignments)
+        if self["gpus"] and not self.gpus:
+            return "nvidia-smi fails, so no GPU was detected"
+        if flags and CDI_DEVICES not in flags:
+            return "without NVIDIA's Container Toolkit, tasks can open each other's GPUs"
+        names = [*self.settings("agent"), *(each.split("=")[0] for each in (*assignments, *flags))]
+        return "the agent does not assign its GPUs" if self.gpus and "devices" not in names else ""
+
+
+def _certificates(pem: str) -> set[str]:
+    return set(re.findall(r"BEGIN CERTIFICATE-+([^-]+)", pem))

@@ -1,0 +1,210 @@
+"""Copy a release to the checked hosts, and run its `setup master` and `setup agent` on each."""
+
+from __future__ import annotations
+
+import datetime
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+import click
+
+from mesos_py.cli.commands.setup.hosts import release
+from mesos_py.cli.commands.setup.hosts.admin import Admin
+from mesos_py.cli.commands.setup.hosts.facts import CDI_DEVICES, KINDS
+from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
+from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target, report
+from mesos_py.config.flags import print_warning
+from mesos_py.errors import Refused, Unavailable
+from mesos_py.security.directory.cluster import ClusterDirectory
+
+_TOKEN_LIFETIME: Final = datetime.timedelta(hours=1)
+_PARALLEL_COPIES: Final = 4
+# These scripts get the release's directory as $0. Each is one line, because the user's login shell
+# may be csh. The directory gets its final name only when it is complete and on disk.
+_UNPACK: Final = (
+    'umask 022; mkdir -p "${0%/*}"; exec 9>"${0%/*}/.lock"; flock 9; '
+    'rm -rf "$0.part"; mkdir "$0.part"; tar -xzf - -C "$0.part" --strip-components=1; '
+    'if command -v restorecon; then restorecon -R "$0.part"; fi; '
+    '"$0.part/bin/mesos-py" --version; sync -f "$0.part"; mv -T "$0.part" "$0"'
+)
+_LINK: Final = (
+    f'umask 022; ln -sfT "$0" {release.CURRENT}; mkdir -p /usr/local/bin; '
+    f"ln -sfT {release.CURRENT}/bin/mesos-py /usr/local/bin/mesos-py"
+)
+
+
+class Rollout:
+    """The changes of one run of `setup hosts`."""
+
+    def __init__(self, request: Request, plan: Plan, inventory: Inventory, admin: Admin) -> None:
+        self._request, self._plan, self._inventory, self._admin = request, plan, inventory, admin
+        self._release = request.release
+        self._lacking = [
+            t for t in plan.targets if self._release.name not in t.facts["releases"].split()
+        ]
+        self._steps = [
+            (each, kind) for kind in KINDS for each in plan.targets if kind in each.kinds
+        ]
+        self._is_upgrade = any(
+            t.facts.other_program(kind, self._release) for t, kind in self._steps
+        )
+        is_replicated = any("zk" in each.facts.settings("master") for each in plan.targets)
+        leader = admin.leader(plan.master_ids) if is_replicated else None
+
+        def order(step: tuple[Target, str]) -> tuple[bool, bool, bool]:
+            # No agent may be newer than a master. Restarting the leader last costs one failover.
+            target, kind = step
+            is_leader = kind == "master" and target.name == leader
+            return (
+                (kind == "master") == request.rollback,
+                not target.facts.settings(kind),
+                is_leader,
+            )
+
+        self._steps.sort(key=order)
+
+    def describe(self) -> None:
+        """Print what `run` would do."""
+        if not ClusterDirectory.exists(self._request.directory):
+            click.echo(f"would create {self._request.directory}")
+        for target in self._lacking:
+            click.echo(f"{target.name}: would copy release {self._release.name}")
+        if self._request.rollback:
+            self._check_formats([each for each in self._plan.targets if each not in self._lacking])
+        for target, kind in self._steps:
+            click.echo(f"{target.name}: would {self._summary(target, kind)}")
+
+    def run(self, source: Path) -> list[str]:
+        """Set up the hosts from an archive or its directory, and return the new ones that failed.
+
+        Raises MesosPyError at once if a master or an existing agent fails.
+        """
+        request, recorded = self._request, self._inventory.hosts
+        self._copy(source)
+        if request.rollback:
+            self._check_formats(list(self._plan.targets))
+        elif self._is_upgrade:
+            self._back_up()
+        if not ClusterDirectory.exists(request.directory):
+            click.echo(f"Creating {request.directory}. Keep it private, and back it up.")
+        cluster = ClusterDirectory.ensure(request.directory, self._plan.master_ids)
+        for each in self._plan.targets:
+            before = recorded[each.name].release if each.name in recorded else ""
+            recorded[each.name] = Entry(each.ssh.destination, "agent" in each.kinds, before)
+        self._inventory.save()
+        failed = []
+        for number, (target, kind) in enumerate(self._steps, 1):
+            click.echo(
+                f"[{number}/{len(self._steps)}] {target.name}: {self._summary(target, kind)}"
+            )
+            try:
+                self._set_up(cluster, target, kind)
+            except Unavailable as error:
+                report(target.name, error.message)
+                self._revert(target, kind)
+                if kind == "master" or target.facts["agent.joined"]:
+                    raise Unavailable(
+                        f"stopped at the {kind} on {target.name}; "
+                        "fix the cause and repeat the command"
+                    ) from None
+                failed.append(target.name)
+        return failed
+
+    def _summary(self, target: Target, kind: str) -> str:
+        verb = "check" if target.facts.settings(kind) else "set up"
+        if target.facts.other_program(kind, self._release):
+            verb = "roll back" if self._request.rollback else "upgrade"
+        flags = ", ".join(self._flags(target, kind))
+        return f"{verb} the {kind}" + (flags and f", and set {flags}")
+
+    def _flags(self, target: Target, kind: str) -> list[str]:
+        given = self._request.assignments[kind]
+        return [*given, *(target.facts.gpu_flags(given) if kind == "agent" else ())]
+
+    def _copy(self, source: Path) -> None:
+        if not self._lacking:
+            return
+        names = ", ".join(each.name for each in self._lacking)
+        click.echo(f"Copying release {self._release.name} to {names}")
+        with tempfile.TemporaryDirectory() as scratch:
+            archive = release.pack(source, Path(scratch, "archive")) if source.is_dir() else source
+            data = archive.read_bytes()
+
+        def copy(target: Target) -> bool:
+            try:
+                target.ssh.run_as_root("sh", "-ec", _UNPACK, self._release.directory, data=data)
+            except Unavailable as error:
+                report(target.name, error.message)
+                return False
+            click.echo(f"{target.name}: copied")
+            return True
+
+        with ThreadPoolExecutor(_PARALLEL_COPIES) as pool:
+            if False in list(pool.map(copy, self._lacking)):
+                raise Unavailable("the release could not be copied, so no daemon was changed")
+
+    def _check_formats(self, targets: list[Target]) -> None:
+        top = self._release.directory
+        for target in (each for each in targets if each.facts.newer_release(self._release)):
+            try:
+                target.ssh.run_as_root(
+                    f"{top}/python/bin/python3", "-I", f"{top}/{release.CHECK_FORMATS}"
+                )
+            except Unavailable as error:
+                report(target.name, error.message)
+                raise Refused(
+                    f"release {self._release.name} cannot read the data on {target.name}, so no "
+                    "daemon was changed; see Downgrades in docs/reference/upgrade-notes.md"
+                ) from None
+
+    def _back_up(self) -> None:
+        # Each attempt gets its own file, because a later one may already have the new formats.
+        time = f"{datetime.datetime.now(datetime.UTC):%Y%m%dT%H%M%SZ}"
+        path = self._request.directory.absolute() / f"before-upgrade-{time}.backup"
+        if (done := self._admin.run("registry", "backup", str(path))).returncode:
+            # Continue, because the upgrade may be the repair of a master that does not start.
+            print_warning(f"upgrading without a new backup: {done.stderr.strip()}")
+        click.echo(done.stdout, nl=False)
+
+    def _set_up(self, cluster: ClusterDirectory, target: Target, kind: str) -> None:
+        request, facts, entry = self._request, target.facts, self._inventory.hosts[target.name]
+        flags, stored, token = self._flags(target, kind), facts.settings(kind), None
+        has_joined = bool(stored and facts[f"{kind}.joined"])
+        if kind == "master":
+            options = [f"--zookeeper={request.zookeeper}"] if request.zookeeper else []
+            if not has_joined or set(stored.get("issuer-masters", ())) != set(cluster.master_ids):
+                token = cluster.master_token(target.name, _TOKEN_LIFETIME)
+        else:
+            options = [f"--address={target.address}"] if target.address else []
+            options.append(f"--name={stored.get('hostname', target.name)}")
+            if not has_joined:
+                # A recorded host that has lost its certificate was reinstalled.
+                token = cluster.agent_token(_TOKEN_LIFETIME, may_replace=bool(entry.release))
+            if CDI_DEVICES in flags and not facts["cdi"]:
+                target.ssh.run_as_root(
+                    "nvidia-ctk", "cdi", "generate", "--output=/etc/cdi/nvidia.yaml"
+                )
+        options += [f"--set={each}" for each in flags] + ["--join=-"] * bool(token)
+        command = (self._release.program, "setup", kind, f"--wait={request.wait_s:f}s", *options)
+        output = target.ssh.run_as_root(*command, data=token.encode().encode() if token else b"")
+        for line in output.splitlines():
+            if "warning:" in line or line.startswith("map "):
+                report(target.name, line.removeprefix("mesos-py: "))
+        if kind == "master" and not token and facts.other_program(kind, self._release):
+            # `setup master` succeeds without a quorum, but the next master must not stop then.
+            self._admin.wait_for_agents(())
+        target.ssh.run_as_root("sh", "-ec", _LINK, self._release.directory)
+        if kind == target.kinds[0]:
+            entry.release = self._release.name
+            self._inventory.save()
+
+    def _revert(self, target: Target, kind: str) -> None:
+        """Start the daemon's previous release, because tasks end if their agent stays down."""
+        if program := target.facts.other_program(kind, self._release):
+            try:
+                target.ssh.run_as_root(program, "setup", kind, f"--wait={self._request.wait_s:f}s")
+                report(target.name, f"the {kind} runs its previous release again")
+            except Unavailable as error:
+                report(target.name, f"the previous release failed too:\n{error.message}")

@@ -1,0 +1,240 @@
+"""Check all hosts and decide their names and daemons, without changing anything."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import socket
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+import psutil
+
+from mesos_py.cli.commands.setup.hosts.facts import KINDS, Facts
+from mesos_py.cli.commands.setup.hosts.inventory import Inventory, without_user
+from mesos_py.cli.commands.setup.hosts.release import RELEASES, Release
+from mesos_py.cli.commands.setup.hosts.ssh import Connection
+from mesos_py.cli.commands.setup.service import MARK, shipped
+from mesos_py.cli.output import printable
+from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
+from mesos_py.security.directory.cluster import ClusterDirectory, assign_ids
+from mesos_py.security.directory.configs import is_loopback
+from mesos_py.security.directory.names import checked_host
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """The arguments of `setup hosts`. `assignments` has each kind of daemon's FLAG=VALUE."""
+
+    hosts: Sequence[str]
+    masters: Sequence[str]
+    directory: Path
+    release: Release
+    assignments: Mapping[str, Sequence[str]]
+    zookeeper: str
+    rollback: bool
+    wait_s: float
+
+
+@dataclass
+class Target:
+    """A host to set up. `address` is where other hosts reach it, and `kinds` are its daemons."""
+
+    ssh: Connection
+    facts: Facts
+    name: str = ""
+    address: str = ""
+    kinds: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The checked hosts, and all masters that the cluster will have."""
+
+    targets: Sequence[Target]
+    master_ids: Mapping[str, int]
+
+
+def report(host: str, text: str) -> None:
+    """Print text about a host to standard error, with the name of the host on each line."""
+    for line in text.splitlines():
+        click.echo(printable(f"{host}: {line}"), err=True)
+
+
+class Survey:
+    """The checks of one run. `connect` returns the connection to an SSH destination."""
+
+    def __init__(
+        self, request: Request, inventory: Inventory, connect: Callable[[str], Connection]
+    ) -> None:
+        self._request, self._inventory, self._connect = request, inventory, connect
+        self._failed: list[str] = []
+        self._passwords: list[str] = []
+        self._ca = ""
+        self._master_ids: Mapping[str, int] = {}
+        if ClusterDirectory.exists(request.directory):
+            cluster = ClusterDirectory(request.directory)
+            self._master_ids = cluster.master_ids
+            self._ca = cluster.authority.ca.trusted_pem().decode()
+
+    def plan(self) -> Plan:
+        """Print every host's problems. Raises MesosPyError if there are any."""
+        request, recorded = self._request, self._inventory.hosts
+        destinations: dict[str, str] = {}
+        for given in (*(request.hosts or recorded), *request.masters):
+            destinations.setdefault(self._key(given), self._inventory.destination(given))
+        if not destinations:
+            raise InvalidValue(
+                "HOST", "", f"is required, because {request.directory} lists no hosts"
+            )
+        targets = {key: found for key, each in destinations.items() if (found := self._probe(each))}
+        self._stop_after_failures()
+
+        masters = [self._key(each) for each in request.masters]
+        if not masters and not self._master_ids:
+            masters = list(targets)[:1]
+        peers = [each.ssh for each in targets.values()]
+        peers += (self._connect(recorded[n].ssh) for n in self._master_ids if n in recorded)
+        for key, target in targets.items():
+            self._name(target, list(dict.fromkeys(peers)), is_master=key in masters)
+        self._stop_after_failures()
+
+        master_ids = self._choose_masters([targets[key].name for key in masters])
+        plan = Plan(list(targets.values()), master_ids)
+        for key, target in targets.items():
+            wanted = {"master": target.name in master_ids, "agent": self._is_agent(key, target)}
+            target.kinds = tuple(kind for kind in KINDS if wanted[kind])
+            self._fail(target.ssh.destination, *self._conflicts(target, plan))
+        self._stop_after_failures()
+        self._check_cluster(plan)
+        return plan
+
+    def _key(self, given: str) -> str:
+        return self._inventory.name_of(given) or without_user(given)
+
+    def _fail(self, host: str, *problems: str) -> None:
+        if problems:
+            report(host, "\n".join(problems))
+            self._failed.append(host)
+
+    def _stop_after_failures(self) -> None:
+        if self._failed:
+            raise Refused(f"the checks failed on {', '.join(self._failed)}, so nothing was changed")
+
+    def _probe(self, destination: str) -> Target | None:
+        click.echo(f"{destination}: checking")
+        ssh, request = self._connect(destination), self._request
+        try:
+            ssh.become_root(self._passwords)
+            command = ("sh", "-s", RELEASES, request.zookeeper, MARK)
+            facts = Facts.parse(ssh.run_as_root(*command, data=shipped("probe.sh").encode()))
+            self._fail(destination, *facts.problems(request.release, self._ca, time.time()))
+            name = facts.settings("master").get("hostname") or facts.settings("agent").get(
+                "hostname"
+            )
+        except MesosPyError as error:
+            self._fail(destination, error.message)
+            return None
+        return Target(ssh, facts, name or self._inventory.name_of(destination))
+
+    def _name(self, target: Target, peers: Sequence[Connection], *, is_master: bool) -> None:
+        """Give a new host its first name that the other hosts resolve, or else its address."""
+        if target.name and any(map(target.facts.settings, KINDS)):
+            return
+        names = target.ssh.host_names()
+        own = {*target.facts["addresses"].split(), *filter(_is_address, names[1:])}
+        own = {each for each in own if not is_loopback(each)}
+        # An SSH alias may exist only on the caller's machine, so also try the host's own name.
+        names = [target.name] if target.name else [*names, target.facts["hostname"], *sorted(own)]
+        for name in sorted(names, key=lambda n: (n not in self._master_ids, _is_address(n))):
+            answers = [_resolve_here(name)] if is_master or _is_address(name) else []
+            for peer in () if _is_address(name) else peers:
+                # A master that is down must not keep a host from joining.
+                with contextlib.suppress(Unavailable):
+                    found = peer.resolve(name)
+                    if not (peer is target.ssh and any(map(is_loopback, found))):
+                        answers.append(found)
+            if all(each & own for each in answers or [set()]):
+                with contextlib.suppress(InvalidValue):
+                    target.name = checked_host("HOST", name)
+                    target.address = min((ip for ip in answers[-1] & own if "." in ip), default="")
+                    return
+        self._fail(target.ssh.destination, f"other hosts cannot find it as {' or '.join(names)}")
+
+    def _choose_masters(self, names: Sequence[str]) -> Mapping[str, int]:
+        if names and (dropped := [each for each in self._master_ids if each not in names]):
+            reason = f"omits {dropped[0]}; to remove a master, see docs/operations/zookeeper.md"
+            raise InvalidValue("--masters", ",".join(names), reason)
+        return assign_ids(names, self._master_ids) if names else self._master_ids
+
+    def _is_agent(self, key: str, target: Target) -> bool:
+        entry = self._inventory.hosts.get(target.name)
+        if target.facts.settings("agent") or (entry and entry.is_agent):
+            return True
+        # Naming a master that has no agent, as for an upgrade, must not put tasks on its host.
+        is_dedicated = target.name in self._master_ids and (
+            entry or target.facts.settings("master")
+        )
+        is_named = key in map(self._key, self._request.hosts)
+        return is_named and bool(self._request.masters or not is_dedicated)
+
+    def _conflicts(self, target: Target, plan: Plan) -> Iterator[str]:
+        facts, request = target.facts, self._request
+        if sum(each.name == target.name for each in plan.targets) > 1:
+            yield f"the host {target.name} is named twice"
+        if (newer := facts.newer_release(request.release)) and not request.rollback:
+            yield f"it runs the newer release {newer}; use that archive, or add --rollback"
+        if facts.settings("master") and "master" not in target.kinds:
+            yield "its master is no longer in the cluster; run `mesos-py setup master --undo` there"
+        if "master" in target.kinds and len(plan.master_ids) > 1:
+            is_new = "zk" not in facts.settings("master")
+            if is_new and "java" not in facts["tools"]:
+                yield "several masters need Java; install default-jre-headless"
+            if (is_new or request.zookeeper) and "zookeeper-" not in facts["zookeeper"]:
+                yield "several masters need --zookeeper DIR, with ZooKeeper unpacked in DIR there"
+
+    def _check_cluster(self, plan: Plan) -> None:
+        request, wanted = self._request, self._request.release
+        kinds = {kind for each in plan.targets for kind in each.kinds}
+        for kind in KINDS:
+            if request.assignments[kind] and kind not in kinds:
+                given = f"{kind}.{request.assignments[kind][0]}"
+                raise InvalidValue(
+                    "--set", given, f"has no effect, because these hosts have no {kind}"
+                )
+        if request.zookeeper and (len(plan.master_ids) == 1 or "master" not in kinds):
+            raise InvalidValue("--zookeeper", request.zookeeper, "is only for several masters")
+        others = {name: entry.release for name, entry in self._inventory.hosts.items()}
+        if request.rollback:
+            for each in plan.targets:
+                is_changed = any(each.facts.other_program(kind, wanted) for kind in KINDS)
+                if is_changed and not each.facts.newer_release(wanted):
+                    raise Refused(
+                        f"{each.name} runs no archive newer than this one; omit --rollback"
+                    )
+            return
+        for name in plan.master_ids.keys() - {each.name for each in plan.targets}:
+            if others.get(name) != wanted.name:
+                raise Refused(
+                    f"the master {name} was not set up with release {wanted.name}; use the "
+                    f"master's archive, or also name {name} to upgrade it first"
+                )
+
+
+def _is_address(name: str) -> bool:
+    with contextlib.suppress(ValueError):
+        return bool(ipaddress.ip_address(name))
+    return False
+
+
+def _resolve_here(name: str) -> set[str]:
+    with contextlib.suppress(OSError, UnicodeError):
+        found = {str(each[4][0]) for each in socket.getaddrinfo(name, None)}
+        if "127.0.1.1" in found:
+            # The command runs on that host itself.
+            return {each.address for device in psutil.net_if_addrs().values() for each in device}
+        return found
+    return set()
