@@ -85,6 +85,7 @@ nav:
       - operations/index.md
       - Set up:
           - operations/install.md
+          - operations/install-with-tokens.md
           - operations/manual-install.md
           - operations/zookeeper.md
           - operations/isolation.md

@@ -110,6 +110,14 @@ targets() { .venv/bin/python -m tests.kit.targets "$1"; }
 # The make target that started this script has already set up .venv.
 make_step() { step "$1" make --no-print-directory --old-file=setup "$1"; }
 
+# build_archive COMPILED: the tests cannot download packages from their network namespaces.
+build_archive() {
+    command -v micromamba >/dev/null || return 0
+    step archive env MESOS_PY_COMPILED="$1" .venv/bin/python -m tools.archive --output "$scratch/dist"
+    MESOS_PY_TEST_ARCHIVE=$(echo "$scratch"/dist/*.tar.gz)
+    export MESOS_PY_TEST_ARCHIVE
+}
+
 # Some tests leave read-only directories.
 remove() { rm -rf "$1" 2>/dev/null || { chmod -R u+rwx "$1" && rm -rf "$1"; }; }
 
@@ -170,6 +178,7 @@ run_test_system() {
     start make_step types
     start step versions tools/check_versions.sh --quick
     start suite unit -o tmp_path_retention_policy=failed tests/{unit,property,compat}
+    build_archive 0
     make_step compile
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
     remove_passed process &
@@ -197,6 +206,7 @@ run_test_extended() {
     for path in "${paths[@]}"; do
         if [[ $path = "$HEAVY_TESTS"* ]]; then heavy+=("$path"); else light+=("$path"); fi
     done
+    build_archive 1
     make_step compile
     [ "${#light[@]}" = 0 ] || process_suite process "$workers" "${light[@]}" --ignore "$HEAVY_TESTS"
     [ "${#heavy[@]}" = 0 ] || process_suite heavy 1 "${heavy[@]}"

@@ -9,8 +9,15 @@ mount --bind . .
 cd "$1"
 hostname "$2"
 mount --bind -o ro /usr usr
-mount --bind -o ro "$3" opt/checkout
-mount --bind -o ro "$4" opt/packages
+mount --bind local usr/local
+if [ -d opt/checkout ]; then
+    mount --bind -o ro "$3" opt/checkout
+    mount --bind -o ro "$4" opt/packages
+else
+    for python in usr/bin/python*; do
+        [ -L "$python" ] || mount --bind -o ro usr/bin/false "$python"
+    done
+fi
 # The distribution's units would set up devices and kernel settings, which the real host owns.
 mount --bind units usr/lib/systemd/system
 mount -t tmpfs tmpfs usr/lib/systemd/system-generators

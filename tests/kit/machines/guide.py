@@ -1,4 +1,4 @@
-"""A cluster that is installed by running the commands of the installation guide as written."""
+"""A cluster that is installed by running the commands of the join token guide as written."""
 
 import json
 import os
@@ -46,7 +46,7 @@ class Guide:
 
     def follow(self, heading):
         """Run the shell blocks of a section, and return the number of `mesos-py` commands."""
-        page = (ROOT / "docs/operations/install.md").read_text()
+        page = (ROOT / "docs/operations/install-with-tokens.md").read_text()
         section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
         count = 0
         for line in "".join(command_blocks(section)).splitlines():

@@ -21,7 +21,11 @@ from tests.kit.waiting import until
 
 ROOT = Path(__file__).parents[3]
 LIMIT_S = 600
-_ENV = {"PATH": "/opt/mesos-py/bin:/usr/sbin:/usr/bin", "HOME": "/root", "LANG": "C.UTF-8"}
+_ENV = {
+    "PATH": "/opt/mesos-py/bin:/usr/local/bin:/usr/sbin:/usr/bin",
+    "HOME": "/root",
+    "LANG": "C.UTF-8",
+}
 _SHARED_ETC = ("alternatives", "java-*", "ld.so.*", "login.defs", "os-release", "python3*", "ssl")
 _ZOOKEEPER_JARS = (
     *("zookeeper-*", "netty-*", "slf4j-api-*", "log4j-api-*", "log4j-core-*", "log4j-slf4j2-*"),
@@ -66,7 +70,7 @@ class Machine:
         self._cgroups = [each / f"machine-{uuid.uuid4().hex}" for each in _own_cgroups()]
         self._process = None
 
-    def create(self, hosts):
+    def create(self, hosts, *, is_bare=False):
         root, version = self.root, f"python3.{sys.version_info.minor}"
         for name in (
             "usr",
@@ -79,6 +83,7 @@ class Machine:
             "mnt",
             "root",
             "units",
+            "local/bin",
             "opt/checkout",
             "opt/packages",
             "tmp",
@@ -114,6 +119,9 @@ class Machine:
             (root / name).write_text(text)
         (root / "opt/mesos-py/bin/mesos-py").chmod(0o755)
         (root / "opt/mesos-py/bin/python").symlink_to(f"/usr/bin/{version}")
+        if is_bare:
+            shutil.rmtree(root / "opt")
+            (root / "opt").mkdir()
 
     def boot(self):
         for group in self._cgroups:
@@ -171,10 +179,10 @@ class Machine:
 
 
 class Machines(dict):
-    """Booted machines by name."""
+    """Booted machines by name. Those in `bare` have neither this checkout nor a usable Python."""
 
-    def __init__(self, directory, *names):
-        self._directory = directory
+    def __init__(self, directory, *names, bare=()):
+        self._directory, self._bare = directory, bare
         self._addresses = {name: f"192.0.2.{number}" for number, name in enumerate(names, 1)}
 
     def __enter__(self):
@@ -192,7 +200,7 @@ class Machines(dict):
                     "link set lo up",
                 )
                 machine = self[name] = Machine(self._directory / name, name, network)
-                machine.create(self._addresses)
+                machine.create(self._addresses, is_bare=name in self._bare)
                 stack.callback(machine.power_off)
                 machine.boot()
             self._cleanup = stack.pop_all()
