@@ -84,7 +84,7 @@ class Listing:
             state=work.state,
             number=work.job.number if work.job else None,
             user=work.user,
-            name=work.name if is_open else _public_name(work.name),
+            name=work.name if is_open else _public_name(work.name, work.user),
             tasks=work.waiting or len(work.tasks),
             resources=_amounts(amounts),
             service=work.is_service,
@@ -174,7 +174,9 @@ def _stop_s(task: Task) -> float:
     return task.until_s - grace_after_limit_s(task.extras) if task.extras else math.inf
 
 
-def _public_name(name: str) -> str:
+def _public_name(name: str, owner: str) -> str:
+    # A job whose name another owner also uses is NAME@OWNER.
+    name = name.removesuffix(f"@{owner}")
     return match[0] if (match := _PUBLIC_NAME.match(name)) else HIDDEN
 
 
