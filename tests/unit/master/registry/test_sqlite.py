@@ -310,6 +310,15 @@ async def test_role_limit_in_a_format_7_registry_still_parses(tmp_path):
     assert read_role("eng", Role.FromString((await read(tmp_path))["role/eng"])).user_jobs == 3
 
 
+async def test_account_in_a_format_8_registry_still_parses(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-8.sqlite", tmp_path / NAME)
+    assert format_of(tmp_path) == 8
+    (account,) = security_pb2.Revision.FromString(
+        (await read(tmp_path))["security-policy"]
+    ).accounts
+    assert (account.name, account.groups, account.host) == ("ann", ["lab"], "h1")
+
+
 async def test_restored_registry_becomes_private_to_its_owner(tmp_path):
     shutil.copy(FIXTURES / "registry-format-5.sqlite", tmp_path / NAME)
     (tmp_path / NAME).chmod(0o644)

@@ -11,12 +11,15 @@ from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.security_policy import SecurityPolicyCalls
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
+from master.core.state.registry import format_for
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, TooLarge, Unauthenticated
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller, Login
 from mesos_py.security.flags import SecurityFlags
 from mesos_py.security.guard import Guard, Realm
+from mesos_py.security.logins.vouching import Report
 from mesos_py.security.policy import contents
 from mesos_py.security.policy.keeper import CACHE_NAME, PolicyKeeper
 from mesos_py.v1 import operator_pb2 as op
@@ -268,7 +271,7 @@ async def test_corrupt_security_policy_cache_is_reported_and_a_newer_format_is_r
     cache = leader.work_dir / CACHE_NAME
     cache.write_text("{")
     assert "cannot be read" in PolicyKeeper(leader.guard, leader.work_dir).status.problem
-    cache.write_text('{"format": 2}')
+    cache.write_text('{"format": 3}')
     with pytest.raises(InvalidValue, match="newer than this release"):
         PolicyKeeper(leader.guard, leader.work_dir)
 
@@ -290,3 +293,26 @@ async def test_revocation_list_is_applied_beside_an_outdated_acl_file(leader):
     await leader.settle()
     assert leader.guard.revocations.entries
     assert "acls was already out of date" in leader.keeper.status.problem
+
+
+async def test_concurrent_first_logins_survive_a_new_policy_and_a_failover(leader):
+    with leader.authority.editing_acls() as acls:
+        acls["logins"] = {"hosts": ["h1"], "groups": {"lab": "lab"}}
+    await leader.apply()
+    host = Caller(leader.guard.policy, Login("agents/h1"))
+    reports = (Report(name, ["lab"]) for name in ("ann", "bob", "ann"))
+    recording = asyncio.gather(*(leader.calls.record_account(each, host) for each in reports))
+    while not recording.done():
+        await leader.settle()
+    leader.grant("bin")
+    assert (await leader.apply()).revision.version == 4
+    (leader.work_dir / CACHE_NAME).unlink()
+    await leader.start()
+    assert leader.guard.policy.authorizer.admission.accounts == {"ann": ("lab",), "bob": ("lab",)}
+    assert format_for(leader.world.records) == 8
+
+
+def test_security_policy_cache_of_format_2_keeps_its_accounts(tmp_path):
+    shutil.copy(FIXTURES / "security-policy-format-2.json", tmp_path / CACHE_NAME)
+    keeper = PolicyKeeper(Guard(SecurityFlags(acls="{}")), tmp_path)
+    assert keeper.guard.policy.authorizer.decide("@ann", Action.RUN_TASKS, "ann").allowed
