@@ -44,6 +44,11 @@ groupadd lab; useradd --system sshd; useradd -m -s /bin/bash ops
 for user in ann bob; do useradd -m -s /bin/bash -G lab $user; done
 pwconv; chpasswd -c SHA512
 """
+# Open the console, and fetch its session as a browser without any certificate would.
+CONSOLE = """
+coproc { exec mesos-py console; }; read url <&${COPROC[0]}
+curl -sf -H 'X-Requested-With: mesos-py-console' ${url}api/session || true; kill $COPROC_PID
+"""
 
 
 def build_archive(directory, *, compiled=False):
@@ -120,6 +125,8 @@ class Lab(Machines):
             command, _, hosts = line.partition("# on ")
             if hosts:
                 outputs += (self[each].sh(command) for each in hosts.split(", "))
+            elif command == "mesos-py console":
+                outputs.append(self.sh(user, CONSOLE))
             elif command.startswith("export "):
                 self._exports[user] += f"{command}\n"
             else:

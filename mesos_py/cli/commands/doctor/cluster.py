@@ -79,7 +79,10 @@ class Survey:
             try:
                 if (queue := queue_text.fetch(client)) is not None:
                     found.idle_bookings = queue_text.idle_bookings(queue)
-                    found.work = [(e.user, f"{e.job or e.name} ({e.state})") for e in queue.entries]
+                    found.work = [
+                        (e["user"], f"{e['job'] or e['name']} ({e['state']})")
+                        for e in queue["entries"]
+                    ]
             except MesosPyError as error:
                 found.gaps.append(Unknown(f"the leader did not list its queue: {error.message}"))
             found.connected_hosts = [

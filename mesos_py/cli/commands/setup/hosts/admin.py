@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import click
 
 from mesos_py.base.address import Address
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT
 from mesos_py.errors import Unavailable
 from mesos_py.http import blocking
@@ -73,5 +74,5 @@ class Admin:
             time.sleep(_POLL_S)
         report = (done.stdout + done.stderr).strip()
         click.echo(report if done.returncode else f"doctor: {done.stdout.splitlines()[-1]}")
-        if done.returncode == 1:
+        if done.returncode not in (Exit.OK, Exit.INCOMPLETE):
             raise Unavailable("the hosts are set up, but `mesos-py doctor` reports a problem")

@@ -17,6 +17,7 @@ from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.facts import KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Inventory
+from mesos_py.cli.commands.setup.hosts.logins import Logins
 from mesos_py.cli.commands.setup.hosts.rollout import Rollout
 from mesos_py.cli.commands.setup.hosts.ssh import Connection, checked_destination
 from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Survey, report
@@ -29,6 +30,20 @@ from mesos_py.errors import InvalidValue, Unavailable
 
 @click.command("hosts", short_help="Install or upgrade a cluster over SSH.")
 @click.argument("hosts", metavar="[HOST]...", nargs=-1)
+@click.option(
+    "--admit",
+    "groups",
+    metavar="GROUP[=ROLE]",
+    multiple=True,
+    help="Let this Unix group's members log in, by default each with their own role. Repeatable.",
+)
+@click.option(
+    "--login-host",
+    "login_hosts",
+    metavar="HOST",
+    multiple=True,
+    help="Where people log in. Repeatable.  [default: the masters that are also agents]",
+)
 @click.option(
     "--masters",
     metavar="HOST,...",
@@ -68,6 +83,8 @@ from mesos_py.errors import InvalidValue, Unavailable
 def command(
     *,
     hosts: tuple[str, ...],
+    groups: tuple[str, ...],
+    login_hosts: tuple[str, ...],
     masters: tuple[str, ...],
     zookeeper: str,
     assignments: tuple[str, ...],
@@ -82,16 +99,18 @@ def command(
 
     \b
     Examples:
-      mesos-py setup hosts gpu1 gpu2 admin@gpu3  # gpu1 is also the master
-      mesos-py setup hosts gpu4                  # add a host
-      mesos-py setup hosts                       # finish, repair or upgrade
+      mesos-py setup hosts gpu1 gpu2 --admit lab  # gpu1 is also the master
+      mesos-py setup hosts admin@gpu3             # add a host
+      mesos-py setup hosts                        # finish, repair or upgrade
 
     Without HOST, the command acts on all hosts that it knows. Running tasks are not restarted.
     """
     directory = directory.expanduser()
     inventory = Inventory(directory)
     if forget:
-        if not hosts or masters or zookeeper or assignments or archive or rollback:
+        if not hosts or any(
+            (groups, login_hosts, masters, zookeeper, assignments, archive, rollback)
+        ):
             raise InvalidValue("--forget", "true", "needs a HOST, and no option that changes hosts")
         _forget(inventory, hosts, dry_run=dry_run)
         return
@@ -109,22 +128,22 @@ def command(
     admin = Admin(directory, wait_s)
     with _connections() as connect:
         plan = Survey(request, inventory, connect).plan()
+        logins = Logins(directory, plan, split(groups), split(login_hosts))
         _show(plan, request)
         rollout = Rollout(request, plan, inventory, admin)
         if dry_run:
             rollout.describe()
+            logins.describe()
             return
         if failed := rollout.run(source):
             raise Unavailable(f"{', '.join(failed)} failed; fix the cause and repeat the command")
-    _finish(plan, admin)
+    _finish(plan, admin, logins)
 
 
-def _finish(plan: Plan, admin: Admin) -> None:
+def _finish(plan: Plan, admin: Admin, logins: Logins) -> None:
     """Run the steps that need the whole cluster, as its administrator."""
-    agents = (each for each in plan.targets if "agent" in each.kinds)
-    admin.wait_for_agents(
-        [each.facts.settings("agent").get("hostname", each.name) for each in agents]
-    )
+    admin.wait_for_agents([each.agent_name for each in plan.targets if "agent" in each.kinds])
+    logins.apply(admin)
     admin.require_health()
     click.echo(
         f"The cluster is ready. Act as admin: export MESOS_PY_IDENTITY={quoted(admin.identity)}"

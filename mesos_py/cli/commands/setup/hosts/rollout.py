@@ -178,10 +178,13 @@ class Rollout:
                 token = cluster.master_token(target.name, _TOKEN_LIFETIME)
         else:
             options = [f"--address={target.address}"] if target.address else []
-            options.append(f"--name={stored.get('hostname', target.name)}")
+            name = target.agent_name
+            options.append(f"--name={name}")
             if not has_joined:
                 # A recorded host that has lost its certificate was reinstalled.
-                token = cluster.agent_token(_TOKEN_LIFETIME, may_replace=bool(entry.release))
+                token = cluster.agent_token(
+                    _TOKEN_LIFETIME, may_replace=bool(entry.release), hosts=[name]
+                )
             if CDI_DEVICES in flags and not facts["cdi"]:
                 target.ssh.run_as_root(
                     "nvidia-ctk", "cdi", "generate", "--output=/etc/cdi/nvidia.yaml"

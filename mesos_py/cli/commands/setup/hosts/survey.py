@@ -49,6 +49,11 @@ class Target:
     address: str = ""
     kinds: tuple[str, ...] = ()
 
+    @property
+    def agent_name(self) -> str:
+        """The name of the host's agent, which can differ from the name of its master."""
+        return str(self.facts.settings("agent").get("hostname", self.name))
+
 
 @dataclass(frozen=True)
 class Plan:

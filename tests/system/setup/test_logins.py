@@ -1,0 +1,70 @@
+"""Unix logins as the guides describe them, with a real archive, systemd, sshd and accounts."""
+
+import json
+
+import pytest
+
+from tests.kit.machines.lab import CONSOLE, NEEDS, Lab
+from tests.kit.waiting import until
+
+pytestmark = pytest.mark.needs(*NEEDS)
+
+SERVICE = 'name="web"\ntype="service"\ncpus=0.1\nmem=64\ncommand="exec sleep 1000000000"\n'
+
+
+def refusal(lab, user, command, **options):
+    done = lab.attempt(user, command, **options)
+    return done.stderr if done.returncode else ""
+
+
+def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp_path, archive):
+    with Lab(tmp_path, archive, "gpu1", "gpu2") as lab:
+        outputs = lab.follow("install.md", "Install")
+        lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
+        outputs += lab.follow("install.md", "Run a job", "ann")
+        assert (len(outputs), outputs[3], json.loads(outputs[4])["principal"]) == (5, "ann", "@ann")
+        # The kernel names the account, whatever the variables say.
+        assert lab.sh("bob", "ssh gpu1 USER=ann LOGNAME=ann mesos-py run whoami") == "bob"
+        assert json.loads(lab.sh("bob", CONSOLE, on="gpu1"))["principal"] == "@bob"
+        assert not lab["gpu1"].sh("find /home/ann -name '*.pem'")
+
+        assert "not authorized" in refusal(lab, "ann", "mesos-py run --user root id")
+        assert "not a login host" in refusal(lab, "bob", "mesos-py login gpu2")
+        assert "none of the admitted groups" in refusal(lab, "ops", "ssh gpu1 mesos-py queue")
+        assert "root cannot" in refusal(lab, "ops", "ssh gpu1 sudo mesos-py login")
+        assert "not a Unix group" in refusal(lab, "ops", "mesos-py setup hosts --admit labb")
+
+        lab.sh("ops", "ln -s mesos-py-cluster prod")
+        lab["gpu2"].sh("groupadd vision; usermod -aG vision bob")
+        lab.follow("logins.md", "Admit groups")
+        lab.sh("bob", "mesos-py login gpu2; mesos-py run --role vision true")
+        for user in ("ann", "bob"):
+            lab.sh(user, "cat >web.toml; mesos-py job apply web.toml --wait", input=SERVICE)
+        lab["gpu1"].sh("systemctl restart mesos-py-master")
+        until(lambda: lab.attempt("ann", "mesos-py queue").stdout.count("web") == 2)
+
+        lab.follow("logins.md", "Remove a person")
+        assert "revoked the account ann" in refusal(lab, "ann", "mesos-py queue")
+        # Login hosts check their accounts after each change of the policy, and every minute.
+        lab["gpu2"].sh("usermod -G '' bob")
+        lab.sh("ops", "mesos-py security admit prod @ann --apply")
+        until(lambda: "none of the admitted groups" in refusal(lab, "bob", "mesos-py queue"))
+        report = lab.attempt("ops", "mesos-py --identity prod/admin doctor").stdout
+        assert "but it has web@@bob (running)" in report
+        assert lab.follow("logins.md", "Log in", "ann")[-1] == "ann"
+
+
+@pytest.mark.extended
+def test_attached_work_and_the_console_outlast_their_certificates(tmp_path, archive):
+    with Lab(tmp_path, archive, "gpu1", "gpu2") as lab:
+        lab.follow("install.md", "Install")
+        lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
+        lab.sh("ops", "mesos-py security admit mesos-py-cluster --valid-for 30s --apply")
+        lab.sh("ann", "mesos-py login gpu1")
+        start, fetch = CONSOLE.strip().splitlines()
+        polling = f"while kill -0 $run; do {fetch.split('||')[0]} >/dev/null || echo lost; sleep 1"
+        run = "mesos-py run --no-rerun 'echo first; sleep 70; echo last' & run=$!"
+        output = lab.sh("ann", f"{start}; {run}; {polling}; done; kill $COPROC_PID; wait $run")
+        assert output == "first\nlast"
+        lab["gpu1"].sh("systemctl stop ssh")
+        until(lambda: "run `mesos-py login`" in refusal(lab, "ann", "mesos-py queue"))
