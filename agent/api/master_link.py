@@ -291,6 +291,7 @@ class MasterLink:
             if refusal is not None:
                 conversation.cut(refusal)
                 return
+            self._detector.accepted(message.events[0].registered.master_info)
         self._epoch = message.epoch
         events: list[Event] = []
         for event in message.events:
@@ -331,7 +332,6 @@ class MasterLink:
         if first.type != Event.REGISTERED:
             return Refused(f"{self._address} answered {first.type} to REGISTER")
         self._registered = True
-        self._detector.accepted(first.registered.master_info)
         conversation.wake()
         self._connect_timeout.answered()
         self._registered_s = asyncio.get_running_loop().time()

@@ -170,10 +170,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         caller = await require_caller(self._guard, Realm.OPERATOR, context)
         operator = self._leader_state.operator
         if operator is not None:
-            response = await operator.Execute(request, context, caller)
-            if (info := operator.cluster.info).HasField("master_list"):
-                response.master_list.CopyFrom(info.master_list)
-            return response
+            return await operator.Execute(request, context, caller)
         try:
             answer = _LOCAL.get(request.type)
             if answer is None:

@@ -123,7 +123,10 @@ class OperatorService:
         self, request: op.Call, context: Context, caller: Caller = UNRESTRICTED
     ) -> op.Response:
         try:
-            return await self.answer(request, caller)
+            response = await self.answer(request, caller)
+            if (info := self.cluster.info).HasField("master_list"):
+                response.master_list.CopyFrom(info.master_list)
+            return response
         except MesosPyError as error:
             await rpc.abort(context, error)
         except Exception as error:
