@@ -3,10 +3,12 @@
 import contextlib
 import datetime
 import json
+import shutil
+import signal
 
 import pytest
 
-from mesos_py.errors import MasterUnreachable, Refused, Unavailable
+from mesos_py.errors import Conflict, MasterUnreachable, Refused, Unavailable
 from mesos_py.security.directory import ca
 from mesos_py.security.tls import certificates
 from tests.kit.forkserver import run_command
@@ -16,6 +18,7 @@ from tests.kit.waiting import until
 
 # The ports are fixed, so each daemon has its own loopback address.
 MASTER, AGENT = "127.62.0.1", "127.62.0.2"
+DRILL = "127.62.0.4"
 UNIT, WAIT = "mesos-py-agent", "--wait=10m"
 UNPRIVILEGED = ("isolation=posix", "enforce-container-disk-quota=false", "tasks-on-exit=end")
 
@@ -119,6 +122,44 @@ def test_agent_renews_a_due_or_expired_certificate_until_it_is_revoked(world):
     world.join(agent, "replace.token")
     assert world.connected() == [AGENT]
     assert key.read_bytes() != old_key
+
+
+def start_drill(world):
+    """Restore a backup on the other host, which gets the security directory `drill`."""
+    drill = world.prod.with_name("drill")
+    world.admin("security", "apply", "prod")
+    world.admin("registry", "backup", "backup")
+    world.other.setup("cluster", drill, DRILL)
+    world.other.setup("master", "--join", drill / f"{DRILL}.token", f"--set=ip={DRILL}", WAIT)
+    restore = ("registry", "restore", "--new-cluster", f"--master={DRILL}:5060", "backup")
+    world.admin("--identity", str(drill / "admin"), *restore)
+
+
+def test_drill_with_its_own_ca_admits_only_its_own_agents(world):
+    start_drill(world)
+    assert "has registered" in world.join(world.other, "../drill/agents.token", DRILL)
+    world.admin("--identity", "drill/admin", "security", "apply", "drill")
+    with pytest.raises(Conflict, match="another cluster"):
+        world.join(world.agent, "../drill/agents.token")
+
+
+def test_join_does_not_move_an_agent_to_a_drill_with_the_same_ca(world):
+    state = shutil.copytree(world.prod, world.prod.with_name("drill")) / "ca/state.json"
+    state.write_text(state.read_text().replace(MASTER, DRILL))
+    start_drill(world)
+    with pytest.raises(Conflict, match=f"running cluster of {MASTER}.*--undo"):
+        world.join(world.agent, "../drill/agents.token")
+
+    world.master.stop("mesos-py-master")
+    # The agent must keep its identity across the restarts.
+    world.agent.stop(UNIT, signal.SIGKILL)
+    keep = "--set=tasks-on-exit=keep"
+    token = world.prod.with_name("drill") / "agents.token"
+    with pytest.raises(Unavailable, match=r"restarted with its previous.* master"):
+        world.agent.setup("agent", "--join", token, "--name", AGENT, keep, "--wait=3s")
+    world.master.restart("mesos-py-master")
+    until((world.agent.runtime / "agent.port").exists, LIMIT_S)
+    assert world.connected() == [AGENT]
 
 
 def test_refused_join_names_the_cause_and_writes_nothing(world):

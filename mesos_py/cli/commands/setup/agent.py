@@ -138,6 +138,13 @@ def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s
         return
     # Get the certificate first, so that nothing is written unless a master accepts this host.
     key, reply = _obtain(agent, token, wait_s)
+    if token is not None and token.master_ids.keys().isdisjoint(reply.masters):
+        # A restored copy of a cluster can have the same CA, so the CA does not tell them apart.
+        raise Conflict(
+            f"this agent belongs to the running cluster of {', '.join(reply.masters)}, but the "
+            f"token is for {', '.join(token.master_ids)}; omit --join to stay, or run "
+            "`mesos-py setup agent --undo` first"
+        )
     agent.settings["master"] = configs.master_at(reply.masters)
     agent.settings["renew-from"] = [str(Address(each, HTTP_PORT)) for each in reply.masters]
     agent.install()

@@ -177,7 +177,9 @@ class Daemon(Service):
         try:
             yield
         except Unavailable as error:
-            changed = [n for n in self._assigned if self.settings.get(n) != self._stored.get(n)]
+            # If other masters refuse an agent, as a drill's do, return the agent to its own.
+            names = (*self._assigned, "master", "renew-from")
+            changed = [n for n in names if self.settings.get(n) != self._stored.get(n)]
             if not (changed and self._stored and self._stored_unit):
                 hint = "Fix the cause and repeat the command. `--set FLAG=` resets a stored flag"
                 raise Unavailable(f"{error.message}. {hint}") from None
