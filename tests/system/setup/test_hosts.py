@@ -133,6 +133,7 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_new_format(t
         lab.sh("ops", "mesos-py registry inspect $(ls mesos-py-cluster/*.backup | head -1)")
 
         assert "add --rollback" in refusal(lab, SETUP)
+        assert "also name gpu2" in refusal(lab, f"{SETUP} --rollback gpu1")
         assert steps(*lab.follow("upgrade.md", "Roll back"))[-1] == "gpu1: roll back the master"
         assert interpreter(lab, "gpu1", "master") == interpreter(lab, "gpu2", "agent") == old
         assert "(ann)" in lab.sh("ops", f"{ANN} run id")
@@ -150,7 +151,7 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_new_format(t
 
 
 @pytest.mark.extended
-@pytest.mark.needs("java")
+@pytest.mark.needs("java", "curl")
 @pytest.mark.parametrize("grows", [False, True], ids=["new", "grown"])
 def test_three_masters_are_upgraded_with_the_leader_last(tmp_path, archive, grows):
     hosts = ("gpu1", "gpu2", "gpu3")
@@ -232,4 +233,7 @@ def test_aliases_other_users_unresolved_names_and_a_reinstalled_host_work(tmp_pa
         (lab["gpu2"].root / "etc/systemd/system/mesos-py-agent.service").unlink()
         lab["gpu2"].boot()
         lab["gpu2"].sh("systemctl start ssh")
+        # This sudo refuses -n, but then reads no password, as with pam_ssh_agent_auth.
+        lab.require_sudo_password("gpu2")
+        lab.write("gpu2", "etc/pam.d/sudo", "auth sufficient pam_permit.so\n")
         assert "The cluster is ready" in lab.sh("ops", f"{SETUP} ops@gpu2")

@@ -187,7 +187,7 @@ def _show(plan: Plan, request: Request) -> None:
             report(each.name, f"warning: {text}; see docs/guides/gpus.md")
 
 
-def _forget(inventory: Inventory, hosts: Sequence[str], *, dry_run: bool) -> None:
+def _forget(inventory: Inventory, hosts: tuple[str, ...], *, dry_run: bool) -> None:
     for given in split(hosts):
         if inventory.hosts.pop(inventory.name_of(given), None) is None:
             raise InvalidValue("HOST", given, "is not in the cluster's list of hosts")

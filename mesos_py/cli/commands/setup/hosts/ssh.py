@@ -15,6 +15,8 @@ import click
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 
 _PASSWORD_ATTEMPTS: Final = 3
+# sudo exits with 1 for every failure, so only its message shows that a password could help.
+_WANTS_PASSWORD: Final = re.compile("password|authenticat", re.IGNORECASE)
 
 
 def checked_destination(field: str, text: str) -> str:
@@ -32,7 +34,7 @@ class Connection:
         options = (
             *("ControlMaster=auto", f'ControlPath="{control_socket}"', "ControlPersist=10m"),
             *("ConnectTimeout=30", "ServerAliveInterval=30"),
-            *("RemoteCommand=none", "ClearAllForwardings=yes", "ForwardAgent=no"),
+            *("RemoteCommand=none", "ClearAllForwardings=yes"),
         )
         self._ssh = ["ssh", "-T", *(f"-o{each}" for each in options)]
         self._sudo: tuple[str, ...] = ()
@@ -62,13 +64,13 @@ class Connection:
         # With -k, sudo ignores cached credentials. It then either always or never reads a password
         # from standard input, so the password cannot end up as the input of a command.
         self._sudo = ("env", "LC_ALL=C", "sudo", "-k", "-n")
-        if "password" in (problem := self._try_sudo()):
+        if _WANTS_PASSWORD.search(problem := self._try_sudo()):
             self._sudo = (*self._sudo[:-1], "-S", "-p", "")
             for known in [*passwords[-1:], *[None] * _PASSWORD_ATTEMPTS]:
                 if known is None:
                     passwords.append(self._ask_password(problem))
                 self._password_line = f"{passwords[-1]}\n".encode()
-                if "password" not in (problem := self._try_sudo()):
+                if not _WANTS_PASSWORD.search(problem := self._try_sudo()):
                     break
         if problem:
             raise Refused(f"cannot run commands as root: {problem}")
@@ -93,7 +95,9 @@ class Connection:
 
     def _try_sudo(self) -> str:
         try:
-            self.run_as_root("true")
+            # A PAM module may admit the user without reading the password, although -n failed.
+            if "input=unread" in self.run_as_root("sh", "-c", "read -r x; echo input=${x:+unread}"):
+                self._password_line = b""
         except Unavailable as error:
             return error.message
         return ""

@@ -114,7 +114,8 @@ class Survey:
             target.kinds = tuple(kind for kind in KINDS if wanted[kind])
             self._fail(target.ssh.destination, *self._conflicts(target, plan))
         self._stop_after_failures()
-        self._check_cluster(plan)
+        self._check_options(plan)
+        self._check_releases(plan)
         return plan
 
     def _key(self, given: str) -> str:
@@ -201,8 +202,8 @@ class Survey:
             if (is_new or request.zookeeper) and "zookeeper-" not in facts["zookeeper"]:
                 yield "several masters need --zookeeper DIR, with ZooKeeper unpacked in DIR there"
 
-    def _check_cluster(self, plan: Plan) -> None:
-        request, wanted = self._request, self._request.release
+    def _check_options(self, plan: Plan) -> None:
+        request = self._request
         kinds = {kind for each in plan.targets for kind in each.kinds}
         for kind in KINDS:
             if request.assignments[kind] and kind not in kinds:
@@ -212,21 +213,25 @@ class Survey:
                 )
         if request.zookeeper and (len(plan.master_ids) == 1 or "master" not in kinds):
             raise InvalidValue("--zookeeper", request.zookeeper, "is only for several masters")
-        others = {name: entry.release for name, entry in self._inventory.hosts.items()}
-        if request.rollback:
-            for each in plan.targets:
-                is_changed = any(each.facts.other_program(kind, wanted) for kind in KINDS)
-                if is_changed and not each.facts.newer_release(wanted):
-                    raise Refused(
-                        f"{each.name} runs no archive newer than this one; omit --rollback"
-                    )
-            return
-        for name in plan.master_ids.keys() - {each.name for each in plan.targets}:
-            if others.get(name) != wanted.name:
+
+    def _check_releases(self, plan: Plan) -> None:
+        """Refuse a run that would leave an agent on a newer release than a master."""
+        wanted, recorded = self._request.release, self._inventory.hosts
+        covered = {each.name for each in plan.targets}
+        covered |= {name for name, entry in recorded.items() if entry.release == wanted.name}
+        if not self._request.rollback:
+            for name in sorted(plan.master_ids.keys() - covered):
                 raise Refused(
                     f"the master {name} was not set up with release {wanted.name}; use the "
                     f"master's archive, or also name {name} to upgrade it first"
                 )
+            return
+        for each in plan.targets:
+            is_changed = any(each.facts.other_program(kind, wanted) for kind in KINDS)
+            if is_changed and not each.facts.newer_release(wanted):
+                raise Refused(f"{each.name} runs no archive newer than this one; omit --rollback")
+            if "master" in each.kinds and (left := sorted(recorded.keys() - covered)):
+                raise Refused(f"the masters must go back last, so also name {' '.join(left)}")
 
 
 def _is_address(name: str) -> bool:
