@@ -65,7 +65,7 @@ def main(extras: tuple[str, ...], output: Path) -> None:
         _write_manifest(root)
         # Users cannot write bytecode into an installed release, so each start would compile it.
         options = ("-qq", "-j0", "-s", root, "-x", "/site-packages/(pip|pygments/lexers)/")
-        _run(root / "python/bin/python3", "-Im", "compileall", *options, root / "python" / _LIB)
+        _run(root / "python/bin/python3", "-IBm", "compileall", *options, root / "python" / _LIB)
         _run(root / "bin/mesos-py", "--version")
         release.pack(root, Path(scratch, archive.name), level=4).replace(archive)
     click.echo(f"dist: wrote {archive} ({archive.stat().st_size / 2**20:.0f} MB)")
