@@ -43,12 +43,12 @@ async def serving(guard=None):
 @pytest.mark.parametrize(
     ("encoding", "body", "status"),
     [
-        ("gzip", gzip.compress(b"abc"), 200),
+        ("gzip", gzip.compress(b"abc", mtime=0), 200),
         ("Deflate", zlib.compress(b"abc"), 200),
         ("deflate", zlib.compress(b"abc", wbits=-15), 200),
         ("UTF-8", b"abc", 200),
-        ("gzip", gzip.compress(b"abc")[:-1], 400),
-        ("gzip", gzip.compress(b"abc") + b"x", 400),
+        ("gzip", gzip.compress(b"abc", mtime=0)[:-1], 400),
+        ("gzip", gzip.compress(b"abc", mtime=0) + b"x", 400),
         ("br", b"abc", 400),
     ],
 )
