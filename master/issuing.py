@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 
 from master.flags import MasterFlags
+from mesos_py.base.cluster_ids import is_drill
 from mesos_py.errors import InvalidValue
 from mesos_py.security.directory.ca import now, read_pair
 from mesos_py.security.directory.names import checked_host
@@ -65,7 +66,8 @@ class Issuing:
 
     def announce_masters(self, info: MasterInfo, cluster_id: str) -> None:
         """Add the signed list of masters to a leader's `info`. All masters use the same ports."""
-        if self._knows_all_masters:
+        # A drill may share production's CA, and must not attract production's clients.
+        if self._knows_all_masters and not is_drill(cluster_id):
             found = MasterList(cluster_id, self._masters, self._aliases, info.grpc_port, info.port)
             info.master_list.CopyFrom(master_list.sign(found._asdict(), self._pair))
 

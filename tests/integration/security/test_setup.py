@@ -138,7 +138,9 @@ def start_drill(world):
 def test_drill_with_its_own_ca_admits_only_its_own_agents(world):
     start_drill(world)
     assert "has registered" in world.join(world.other, "../drill/agents.token", DRILL)
+    (learned := world.prod.with_name("drill") / "admin/masters.json").unlink(missing_ok=True)
     world.admin("--identity", "drill/admin", "security", "apply", "drill")
+    assert not learned.exists()
     with pytest.raises(Conflict, match="another cluster"):
         world.join(world.agent, "../drill/agents.token")
 
