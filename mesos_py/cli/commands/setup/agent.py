@@ -25,6 +25,7 @@ from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
 from mesos_py.security.joining import client, renewal, requests
 from mesos_py.security.joining.token import JoinToken
 from mesos_py.security.known_masters import MASTERS_FILE, KnownMasters
+from mesos_py.security.logins import lookup
 from mesos_py.security.tls import certificates
 
 _MIN_PIDS: Final = 4096
@@ -265,6 +266,7 @@ def _undo(agent: Daemon, *, force: bool) -> None:
             flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
             host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
     own_name.restore(host, agent.settings.get("hostname", ""))
+    host.remove(host.root / lookup.SOCKET.relative_to("/"))
     agent.uninstall()
 
 
