@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import getpass
-import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -18,12 +17,13 @@ from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue, Refused, Unavailable
-from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.formats import pop_format
+from mesos_py.security import identity_files
 from mesos_py.security.known_masters import KnownMasters
 from mesos_py.security.logins import lookup
 
-DEFAULTS_FILE: Final = "defaults.json"
-FORMAT: Final = 1
+DEFAULTS_FILE: Final = identity_files.DEFAULTS_FILE
+FORMAT: Final = identity_files.DEFAULTS_FORMAT
 IDENTITY_VARIABLE: Final = "MESOS_PY_IDENTITY"
 MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
 LOCAL_MASTER: Final = master_address.DEFAULT_MASTER
@@ -67,7 +67,7 @@ class Defaults(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the content of `defaults.json`."""
-        return (json.dumps({FORMAT_KEY: FORMAT, **self.as_dict()}, indent=2) + "\n").encode()
+        return identity_files.encode_defaults(**self.as_dict())
 
 
 def parse_defaults(text: str, source: str) -> Defaults:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
+from mesos_py.security import identity_files
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
 from mesos_py.security.logins import lookup
 from mesos_py.security.reloading import Reloadable
@@ -28,9 +29,9 @@ VARIABLE: Final = IDENTITY_VARIABLE
 # Everything that `Identity.from_environment` reads, apart from LIBPROCESS_SSL_*.
 VARIABLES: Final = lookup.CREDENTIAL_VARIABLES
 # The files of an identity directory. Each is optional.
-CA_FILE: Final = "ca.pem"
-CERT_FILE: Final = "cert.pem"
-KEY_FILE: Final = "key.pem"
+CA_FILE: Final = identity_files.CA_FILE
+CERT_FILE: Final = identity_files.CERT_FILE
+KEY_FILE: Final = identity_files.KEY_FILE
 TOKEN_FILE: Final = "token"
 CREDENTIAL_FILE: Final = "credential.json"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import json
 import os
 import socket
 from collections.abc import Iterator, Mapping
@@ -14,6 +15,7 @@ from mesos_py.base.address import Address, parse_address
 from mesos_py.base.master_address import MASTER_VARIABLE
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.identity_files import DEFAULTS_FILE, LOGIN_FILE
 from mesos_py.security.known_masters import KnownMasters
 
 if TYPE_CHECKING:
@@ -22,7 +24,6 @@ if TYPE_CHECKING:
 SOCKET: Final = Path("/run/mesos-py/login.sock")
 SOCKET_VARIABLE: Final = "MESOS_PY_LOGIN_SOCKET"
 STATE_VARIABLE: Final = "XDG_STATE_HOME"
-STATE_FILE: Final = "login.json"
 # The variables that select other credentials than the login, apart from LIBPROCESS_SSL_*.
 CREDENTIAL_VARIABLES: Final = frozenset(
     f"MESOS_PY_{name}"
@@ -73,13 +74,13 @@ def find(environ: Mapping[str, str], master: str | None = None) -> StoredLogin |
     if any(map(environ.get, (*CREDENTIAL_VARIABLES, "LIBPROCESS_SSL_ENABLED"))):
         return None
     directory, path = directory_of(environ, over_ssh=True), socket_of(environ)
-    if not os.path.lexists(directory / STATE_FILE):
+    if not os.path.lexists(directory / LOGIN_FILE):
         if not os.path.lexists(path) or os.geteuid() == 0:
             return None
         directory = directory_of(environ, over_ssh=False)
     login = stored(directory, path)
     if master := master or "".join(_named[-1:]) or environ.get(MASTER_VARIABLE):
-        if not os.path.lexists(directory / STATE_FILE):
+        if not os.path.lexists(directory / LOGIN_FILE):
             # Only a first login tells which masters this host belongs to.
             with contextlib.suppress(MesosPyError):
                 login.keep_current()
@@ -90,15 +91,14 @@ def find(environ: Mapping[str, str], master: str | None = None) -> StoredLogin |
 
 
 def _is_for(directory: Path, master: str) -> bool:
-    from mesos_py.security.defaults import Defaults
-
     try:
-        location = Defaults.from_directory(directory).master
-        own = set(map(parse_address, location.lower().split(",")))
-        if (known := KnownMasters.of(location)) and (learned := known.learned):
+        configured = json.loads((directory / DEFAULTS_FILE).read_bytes())["master"]
+        known = KnownMasters(directory, configured)
+        own = {Address(each.host.lower(), each.port) for each in known.addresses()}
+        if (learned := known.learned) is not None:
             own.update(Address(each, learned.port) for each in learned.aliases)
         if master.startswith("https://"):
             return master.startswith(tuple(f"https://{each.host}:" for each in own))
         return any(parse_address(each.lower()) in own for each in master.split(","))
-    except InvalidValue:
+    except (OSError, ValueError, KeyError, InvalidValue):
         return False

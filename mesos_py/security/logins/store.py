@@ -15,7 +15,14 @@ from mesos_py.base.atomic_files import write_durably
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 from mesos_py.formats import FORMAT_KEY, pop_format
-from mesos_py.security.logins.lookup import STATE_FILE
+from mesos_py.security.identity_files import (
+    CA_FILE,
+    CERT_FILE,
+    DEFAULTS_FILE,
+    KEY_FILE,
+    LOGIN_FILE,
+    encode_defaults,
+)
 
 FORMAT: Final = 1
 _RETRY_S: Final = 600.0
@@ -47,7 +54,7 @@ class StoredLogin:
 
     def state(self) -> State:
         """Read the state. A missing or damaged file counts as an expired login."""
-        path = self.directory / STATE_FILE
+        path = self.directory / LOGIN_FILE
         with contextlib.suppress(OSError, ValueError, TypeError):
             content = json.loads(path.read_bytes())
             pop_format(path, content, FORMAT)
@@ -97,9 +104,7 @@ class StoredLogin:
             ) from None
 
     def _log_in(self, state: State, *, may_prompt: bool) -> None:
-        # Most commands find a current certificate, and need none of these modules.
-        from mesos_py.security.defaults import DEFAULTS_FILE, Defaults
-        from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
+        # Most commands find a current certificate, and do not need this module.
         from mesos_py.security.logins import client
 
         key, stamp = _public_key(self.directory / KEY_FILE), self._stamp(state)
@@ -108,10 +113,11 @@ class StoredLogin:
         else:
             output = client.ask_socket(self._socket, key)
         answer, now_s = client.parse_answer(output, state.ssh or "this host"), time.time()
-        defaults = Defaults(state.master or answer.master, answer.role, answer.user)
+        master = state.master or answer.master
+        defaults = encode_defaults(master=master, role=answer.role, user=answer.user)
         write_durably(self.directory / CA_FILE, answer.ca.encode())
         write_durably(self.directory / CERT_FILE, answer.chain.encode())
-        write_durably(self.directory / DEFAULTS_FILE, defaults.encode())
+        write_durably(self.directory / DEFAULTS_FILE, defaults)
         times = now_s + answer.lifetime_s / 2, now_s + answer.lifetime_s
         self._save(State(state.ssh, state.master, *times, stamp))
 
@@ -123,7 +129,7 @@ class StoredLogin:
 
     def _save(self, state: State) -> None:
         content = json.dumps({FORMAT_KEY: FORMAT, **state._asdict()}, indent=2)
-        write_durably(self.directory / STATE_FILE, f"{content}\n".encode())
+        write_durably(self.directory / LOGIN_FILE, f"{content}\n".encode())
 
 
 def _public_key(path: Path) -> bytes:
