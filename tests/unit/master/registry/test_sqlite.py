@@ -26,6 +26,7 @@ pytestmark = pytest.mark.long
 
 FIXTURES = Path(__file__).parents[3] / "fixtures"
 # The plan in the format 3 fixture.
+ACCOUNT = b"2\x0e\n\x03ann\x12\x03lab\x1a\x02h1"
 POLICY = bytes.fromhex(
     "0801121e789ce312a9562a482dcacd2c2ece2c4b55b25228292a4dad0500528d07bc1a2062623236"
     "33303939303639623733633234633637633439616132636566313536"
@@ -117,7 +118,7 @@ def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
 async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 7")
+    refused(tmp_path, "has format 99, and this version supports up to 8")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -240,6 +241,7 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
         **({f"jobs/upload/{'0' * 64}/ann": b""} if format > 4 else {}),
         **({"calendar/demo": RESERVATION.SerializeToString()} if format > 5 else {}),
         **({"role-limits": b"", "role/eng": b"\n\x02@\x03"} if format > 6 else {}),
+        **({"accounts": b"", SECURITY_POLICY: POLICY + ACCOUNT} if format > 7 else {}),
     }
 
 
