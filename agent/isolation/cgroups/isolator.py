@@ -152,11 +152,22 @@ class CgroupIsolator(Isolator):
         check_name("container_id", container.container_id)
         self._check_labels(container)
         self._states[container.container_id] = _OomState()
-        entries = [join_file(each.hierarchy, each.prepare(container)) for each in self.controllers]
+        entries = [
+            join_file(each.hierarchy, self._create(each, container)) for each in self.controllers
+        ]
         kill = self.layout.kill.agent.child(container.container_id)
         kill.make()
         entries.append(join_file(self.layout.kill, kill))
         return Preparation(enter=tuple(dict.fromkeys(entries)))
+
+    def _create(self, controller: Controller, container: Container) -> Group:
+        try:
+            return controller.prepare(container)
+        except CgroupError as error:
+            if not error.gone or error.what != "create":
+                raise
+        self.layout.restore_pruned()
+        return controller.prepare(container)
 
     def join(self, container_id: str, pid: int) -> Preparation:
         entries = [join_file(each.hierarchy, each.group(container_id)) for each in self.controllers]

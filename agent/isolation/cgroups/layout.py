@@ -76,6 +76,12 @@ class Layout:
             names = [n for n in V2_CONTROLLERS if self.hierarchies.get(n) == hierarchy]
             _make_chain(hierarchy, names)
 
+    def restore_pruned(self) -> None:
+        """Recreate the agent's empty v1 cgroups, which `systemctl daemon-reload` can remove."""
+        for name in ("io", "devices"):
+            if (hierarchy := self.hierarchies.get(name)) is not None and hierarchy.version == 1:
+                _make_chain(hierarchy, [])
+
     def containers(self) -> set[str]:
         """Return the ids of all containers that have a cgroup under the agent's."""
         found = {name for hierarchy in self.distinct for name in hierarchy.agent.children()}
