@@ -16,6 +16,7 @@ import struct
 import sys
 from typing import Final
 
+from mesos_py.base.syscalls import TCP_NOTSENT_LOWAT
 from mesos_py.model.streams import RELAY_READY
 
 NUMBER: Final = struct.Struct(">Q")
@@ -51,7 +52,7 @@ async def _carry(sockets: list[socket.socket], prefix: bytes) -> None:
         for each in sockets:
             each.setblocking(False)
             # Otherwise the kernel would queue megabytes for a stalled reader.
-            each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, CHUNK_BYTES)
+            each.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, CHUNK_BYTES)
         # The agent is nearby, so a small window costs no speed.
         server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, CHUNK_BYTES)
         client.send(RELAY_READY)

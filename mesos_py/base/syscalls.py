@@ -28,6 +28,7 @@ _SYS_MOUNT_SETATTR: Final = 442
 # The system call number by architecture, for glibc before 2.27, which has no wrapper.
 _SYS_MEMFD_CREATE: Final = {"x86_64": 319, "aarch64": 279, "ppc64le": 360}
 _MFD_CLOEXEC: Final = 1
+TCP_NOTSENT_LOWAT: Final = 25
 _AT_FDCWD: Final = -100
 _AT_SYMLINK_NOFOLLOW: Final = 0x100
 _UTIME_NOW: Final = (1 << 30) - 1

@@ -18,6 +18,7 @@ from agent.api.streams.ports import Ports
 from agent.api.streams.terminals import Terminals
 from agent.core.state.agent_state import AgentState
 from agent.core.state.records import Executor
+from mesos_py.base.syscalls import TCP_NOTSENT_LOWAT
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable
 from mesos_py.http import access
@@ -110,7 +111,7 @@ async def _upgrade(request: web.Request, ping_s: float | None) -> web.WebSocketR
     if request.transport is not None and (connection := request.get_extra_info("socket")):
         keep_alive(connection)
         # Queue little for a slow client, which must read all of it before the effect of Ctrl-C.
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, tunnel.READ_BYTES)
+        connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, tunnel.READ_BYTES)
         request.transport.set_write_buffer_limits(tunnel.READ_BYTES)
     await link.prepare(request)
     return link

@@ -8,7 +8,9 @@ import pytest
 
 from mesos_py.security.directory.ca import now
 from mesos_py.security.tls import certificates
+from tests.kit import missing_names
 from tests.kit.machines.systemd import LIMIT_S
+from tests.kit.wheels import ROOT, SOURCES
 
 pytestmark = pytest.mark.needs("root", "micromamba", "readelf")
 
@@ -70,3 +72,9 @@ def test_extras_for_a_lab_are_installed(root):
 def test_master_is_compiled(root):
     program = root / "bin/mesos-py"
     assert "connected" in run(program, "local", "--", program, "agents", MESOS_PY_COMPILED="1")
+
+
+def test_python_has_every_system_name_that_the_sources_use(root):
+    sources = (ROOT / each for each in SOURCES)
+    found = run(root / "python/bin/python3", "-P", missing_names.__file__, *sources).splitlines()
+    assert [each for each in found if "mesos_py/base/syscalls.py:" not in each] == []
