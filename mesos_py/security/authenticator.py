@@ -83,7 +83,10 @@ class Authenticator:
         if certificate is not None:
             expires_s = min(login.expires_s, certificate.expires_s)
             login = login._replace(
-                serial=certificate.serial, expires_s=expires_s, path=certificate.path
+                serial=certificate.serial,
+                expires_s=expires_s,
+                path=certificate.path,
+                account=account_of(certificate.common_name),
             )
         if (reason := self.why_invalid(login, now_s)) is not None:
             raise Unauthenticated(reason, principal=login.principal)
@@ -115,7 +118,7 @@ class Authenticator:
         uses_secret = login.method in ("basic", "cram-md5")
         if uses_secret and self.secrets.get(login.principal or "") != login.digest:
             return "the secret was changed or removed"
-        account = account_of(login.principal)
+        account = login.account or account_of(login.principal)
         return None if account is None else self.admission.refusal(account)
 
     def why_ended(self, login: Login, now_s: float) -> str | None:
@@ -124,7 +127,7 @@ class Authenticator:
         Like an SSH session, the stream of a Unix account outlasts its short-lived certificate.
         Otherwise the expiry would end shells and attached work every day.
         """
-        if login.method == "certificate" and account_of(login.principal) is not None:
+        if login.account is not None:
             login = login._replace(expires_s=float("inf"))
         return self.why_invalid(login, now_s)
 

@@ -37,6 +37,8 @@ class Login(NamedTuple):
     path: tuple[PathEntry, ...] = ()
     # If the caller used a job token, the number of that job. The caller may access no other job.
     scope: int | None = None
+    # The Unix account that the client certificate names, even on a route that needs no login.
+    account: str | None = None
 
 
 ANONYMOUS: Final = Login()

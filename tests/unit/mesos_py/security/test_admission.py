@@ -6,7 +6,7 @@ import pytest
 from mesos_py.cli.commands.doctor import logins as doctor
 from mesos_py.cli.main import run
 from mesos_py.errors import Conflict, Forbidden, InvalidValue
-from mesos_py.security.authenticator import Authenticator
+from mesos_py.security.authenticator import Authenticator, PeerCertificate
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization.acl_file import dump_acls, parse_acls
 from mesos_py.security.authorization.actions import Action
@@ -71,13 +71,17 @@ def test_rules_add_and_deny_rights_of_accounts_that_have_access():
     assert with_accounts(parse_acls(dump_acls(found), ""), ACCOUNTS).admission == found.admission
 
 
-def test_open_stream_outlasts_the_certificate_but_not_the_account():
-    judge = Authenticator(admission=acls().admission)
-    ann, eve, issued = (Login(each, "certificate", expires_s=9) for each in ("@ann", "@eve", "ann"))
+@pytest.mark.parametrize("required", [True, False])
+def test_open_stream_outlasts_the_certificate_but_not_the_account(required):
+    judge, later = (Authenticator(admission=acls(e).admission) for e in (ACCOUNTS, {"ann": []}))
+    ann, issued = (
+        judge.login(None, PeerCertificate(each, 1, 9), required=required, now_s=0)
+        for each in ("@ann", "ann")
+    )
     assert judge.why_ended(ann, 10) is None
     assert "expired" in judge.why_invalid(ann, 10)
     assert "expired" in judge.why_ended(issued, 10)
-    assert "none of the admitted groups" in judge.why_ended(eve, 0)
+    assert "none of the admitted groups" in later.why_ended(ann, 0)
 
 
 @pytest.mark.parametrize(
