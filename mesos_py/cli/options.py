@@ -182,6 +182,7 @@ def naming_the_default(master: str | None) -> Iterator[None]:
         if master:
             raise
         raise MasterUnreachable(
-            f"{error.message} (the default address; use --master or set {MASTER_VARIABLE})",
+            f"{error.message} (the default address; use --master or set {MASTER_VARIABLE}). "
+            "If your cluster has Unix logins, run `mesos-py login USER@LOGIN_HOST`",
             **error.fields,
         ) from error

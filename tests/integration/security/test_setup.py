@@ -169,6 +169,8 @@ def test_refused_join_names_the_cause_and_writes_nothing(world):
         world.join(world.other)
     with pytest.raises(Refused, match="is the name of a master"):
         world.join(world.other, name=MASTER)
+    with pytest.raises(Refused, match="but the request comes from 127"):
+        world.join(world.other, name="192.0.2.9")
     world.other.setup("cluster", world.prod.with_name("foreign"), MASTER)
     with pytest.raises(MasterUnreachable, match="its certificate is rejected"):
         world.join(world.other, "../foreign/agents.token", "127.62.0.3", "--wait=1ms")

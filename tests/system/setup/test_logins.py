@@ -23,6 +23,9 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         outputs += lab.follow("install.md", "Run a job", "ann")
         assert (len(outputs), outputs[3], json.loads(outputs[4])["principal"]) == (5, "ann", "@ann")
+        for host in ("gpu1", "gpu2"):
+            # On cgroup v1, a reload removes some of an idle agent's cgroups.
+            lab[host].sh("systemctl daemon-reload")
         # The kernel names the account, whatever the variables say.
         assert lab.sh("bob", "ssh gpu1 USER=ann LOGNAME=ann mesos-py run whoami") == "bob"
         assert json.loads(lab.sh("bob", CONSOLE, on="gpu1"))["principal"] == "@bob"
@@ -42,6 +45,8 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
             lab.sh(user, "cat >web.toml; mesos-py job apply web.toml --wait", input=SERVICE)
         lab["gpu1"].sh("systemctl restart mesos-py-master")
         until(lambda: lab.attempt("ann", "mesos-py queue").stdout.count("web") == 2)
+        assert lab.sh("ann", "mesos-py queue --user bob").count("web") == 1
+        assert lab.sh("ann", "MESOS_PY_RELAY=always mesos-py job exec web -- whoami") == "ann"
 
         lab.follow("logins.md", "Remove a person")
         assert "revoked the account ann" in refusal(lab, "ann", "mesos-py queue")
@@ -66,5 +71,7 @@ def test_attached_work_and_the_console_outlast_their_certificates(tmp_path, arch
         run = "mesos-py run --no-rerun 'echo first; sleep 70; echo last' & run=$!"
         output = lab.sh("ann", f"{start}; {run}; {polling}; done; kill $COPROC_PID; wait $run")
         assert output == "first\nlast"
+        lab.sh("ann", "mesos-py shell --detach --name dev; mesos-py ssh setup")
+        assert lab.sh("ann", "ssh dev.mesos 'sleep 70; whoami'") == "ann"
         lab["gpu1"].sh("systemctl stop ssh")
         until(lambda: "run `mesos-py login`" in refusal(lab, "ann", "mesos-py queue"))

@@ -19,6 +19,7 @@ from mesos_py.cli.output import Column, Row
 from mesos_py.cli.queue_text import local_time, resources
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
+from mesos_py.security.logins.names import PREFIX
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -82,10 +83,10 @@ def command(
     def show() -> int:
         if (queue := queue_text.fetch(client)) is None:
             raise UnsupportedProtocol("this master cannot list its queue; upgrade it to 0.5.0")
-        queue["entries"] = [each for each in queue["entries"] if user in (None, each["user"])]
-        queue["gpus"] = [
-            g for g in queue["gpus"] if user in (None, (g["holder"] or {}).get("user"))
-        ]
+        if user is not None:
+            names = user, PREFIX + user
+            queue["entries"] = [each for each in queue["entries"] if each["user"] in names]
+            queue["gpus"] = [g for g in queue["gpus"] if (g["holder"] or {}).get("user") in names]
         if gpus and queue["unlisted_gpus"]:
             queue["gaps"].append(
                 f"{queue['unlisted_gpus']} more GPUs; see `mesos-py agents --json`"
