@@ -160,6 +160,8 @@ def test_three_masters_are_upgraded_with_the_leader_last(tmp_path, archive, grow
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         if grows:
             lab.follow("install.md", "Install")
+            lab.sh("ops", "cp -a mesos-py-cluster copy; mesos-py setup cluster copy gpu1 gpu2 gpu3")
+            assert "also name gpu1" in refusal(lab, f"{SETUP} gpu2 gpu3 --security-dir copy")
         assert "need --zookeeper" in refusal(lab, f"{SETUP} --masters gpu1,gpu2,gpu3")
         for each in hosts:
             unpack_zookeeper(lab[each].root / "opt/zookeeper")

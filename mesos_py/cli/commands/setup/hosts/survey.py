@@ -196,6 +196,10 @@ class Survey:
         if facts.settings("master") and "master" not in target.kinds:
             yield "its master is no longer in the cluster; run `mesos-py setup master --undo` there"
         if "master" in target.kinds and len(plan.master_ids) > 1:
+            absent = sorted(plan.master_ids.keys() - {each.name for each in plan.targets})
+            if absent and not facts.settings("master"):
+                # New masters alone could form a majority with an empty registry.
+                yield f"a new master must start after the others; also name {' '.join(absent)}"
             is_new = "zk" not in facts.settings("master")
             if is_new and "java" not in facts["tools"]:
                 yield "several masters need Java; install default-jre-headless"
