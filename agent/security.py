@@ -57,7 +57,7 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         lookup.SOCKET,
         kind=config.path,
         group=GROUP,
-        help="Where Unix accounts log in, if the policy names this agent as a login host",
+        help="Where Unix accounts log in, once the policy has login hosts",
     )
     http_credentials: str | None = flag(
         None,

@@ -6,7 +6,9 @@ import contextlib
 import grp
 import os
 import pwd
+import time
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Final
 
 from mesos_py.errors import Forbidden
@@ -15,6 +17,7 @@ from mesos_py.security.logins.names import checked_account
 from mesos_py.security.logins.vouching import Report
 from mesos_py.v1.security_pb2 import Account
 
+SHADOW: Final = Path("/etc/shadow")
 _NO_SHELL: Final = ("/nologin", "/false")
 
 
@@ -24,19 +27,19 @@ def report_login(uid: int, key: str, admission: Admission) -> Report:
         entry = pwd.getpwuid(uid)
     except KeyError:
         raise Forbidden(f"the user ID {uid} has no account") from None
-    groups = _groups_of(entry, _group_ids(admission.groups))
+    groups = _groups_of(entry, _group_ids(admission.groups), _expired())
     admission.roles_for(checked_account("account", entry.pw_name), groups)
     return Report(entry.pw_name, groups, key)
 
 
 def report_changes(host: str, accounts: Iterable[Account], admission: Admission) -> list[Report]:
     """Describe the changes to the accounts that this host watches, or that no host watches."""
-    ids, reports = _group_ids(admission.groups), []
+    ids, expired, reports = _group_ids(admission.groups), _expired(), []
     for each in accounts:
         if each.host != host and each.host in admission.hosts:
             continue
         try:
-            groups = _groups_of(pwd.getpwnam(each.name), ids)
+            groups = _groups_of(pwd.getpwnam(each.name), ids, expired)
         except (KeyError, Forbidden):
             groups = []
         # While a directory server is down, its accounts look deleted, and so do its groups.
@@ -54,7 +57,19 @@ def _group_ids(names: Iterable[str]) -> dict[str, int]:
     return found
 
 
-def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int]) -> list[str]:
+def _expired() -> set[str]:
+    """Return the local accounts whose expiry date has come."""
+    try:
+        rows = [line.split(":") for line in SHADOW.read_text(errors="replace").splitlines()]
+    except OSError:
+        return set()
+    dated = (row for row in rows if len(row) > 7 and row[7].isdecimal())
+    return {row[0] for row in dated if int(row[7]) * 86400 <= time.time()}
+
+
+def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int], expired: set[str]) -> list[str]:
+    if entry.pw_name in expired:
+        raise Forbidden(f"the account {entry.pw_name} has expired")
     if entry.pw_uid == 0:
         raise Forbidden("root cannot log in; use an ordinary account, or an issued identity")
     if entry.pw_shell.endswith(_NO_SHELL):

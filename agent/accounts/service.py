@@ -1,4 +1,7 @@
-"""Serve logins on a Unix socket, for as long as the policy names this agent as a login host."""
+"""Serve logins on a Unix socket, for as long as the policy has login hosts.
+
+An agent that is no login host listens too, only to tell its users where they can log in.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +58,11 @@ class LoginService:
     def _admission(self) -> Admission:
         return self._keeper.guard.policy.authorizer.admission
 
+    @property
+    def _host(self) -> str | None:
+        """This agent's name, if it is a login host."""
+        return self._admission.host_of(certificates.common_name(self._tls.current.chain[0]))
+
     async def run(self) -> None:
         """Follow the policy, and report changes of accounts to the leader, until cancelled."""
         changed = asyncio.Event()
@@ -78,21 +86,31 @@ class LoginService:
     async def _update(self, changed: asyncio.Event) -> None:
         is_changed = changed.is_set()
         changed.clear()
-        host = self._admission.host_of(certificates.common_name(self._tls.current.chain[0]))
-        if host is None:
+        if not self._admission.hosts:
             if self._server is not None:
                 self._server.close()
                 self._server = None
                 self._path.unlink(missing_ok=True)
             return
         if self._server is None:
-            self._path.parent.mkdir(0o755, exist_ok=True)
-            self._server = await asyncio.start_unix_server(self._serve, self._path, backlog=1024)
-            self._path.chmod(0o666)
+            # From Python 3.13, `start_unix_server` would remove the file when the agent stops.
+            self._server = await asyncio.start_server(self._serve, sock=self._bind(), backlog=1024)
         elif is_changed:
             # Clients renew after this time changes, and so learn a new default role.
             os.utime(self._path)
-        await asyncio.wrap_future(self._threads.submit(self._report_changes, host))
+        if (host := self._host) is not None:
+            await asyncio.wrap_future(self._threads.submit(self._report_changes, host))
+
+    def _bind(self) -> socket.socket:
+        """Create the socket, and replace the file of an earlier run atomically."""
+        self._path.parent.mkdir(0o755, exist_ok=True)
+        (new := self._path.with_suffix(".new")).unlink(missing_ok=True)
+        with socket.socket(socket.AF_UNIX) as listening:
+            listening.bind(str(new))
+            listening.listen()
+            new.chmod(0o666)
+            new.replace(self._path)
+            return listening.dup()
 
     def _report_changes(self, host: str) -> None:
         for report in database.report_changes(
@@ -128,6 +146,12 @@ class LoginService:
                 key += more
         if not 0 < len(key) <= client.MAX_KEY_BYTES:
             raise InvalidValue("key", len(key), f"must be 1 to {client.MAX_KEY_BYTES} bytes")
+        if self._host is None:
+            why = (
+                f"it is not a login host; use {' or '.join(self._admission.hosts[:5])}, or ask "
+                "the operator to add it with `mesos-py security admit --login-host`"
+            )
+            return {"refused": why}
         async with asyncio.timeout(_TIMEOUT_S), self._turns[uid]:
             return await asyncio.wrap_future(self._threads.submit(self._log_in, uid, key))
 

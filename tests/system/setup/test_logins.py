@@ -37,6 +37,16 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         assert "root cannot" in refusal(lab, "ops", "ssh gpu1 sudo mesos-py login")
         assert "not a Unix group" in refusal(lab, "ops", "mesos-py setup hosts --admit labb")
 
+        # A step needs no login, but a nested submission does.
+        lab.sh("bob", "for host in gpu1 gpu2; do ssh $host mesos-py slurm install bin; done")
+        nested = "PATH=~/bin:$PATH; cd /; srun -w gpu2 sh -c "
+        nested += "'srun --overlap whoami; sbatch --wrap true' </dev/null"
+        done = lab.attempt("bob", nested, on="gpu1")
+        assert (done.stdout, "not a login host; use gpu1" in done.stderr) == ("bob\n", True)
+        lab["gpu1"].sh("systemctl stop mesos-py-agent")
+        assert "gpu2" in lab.sh("bob", "ssh gpu1 mesos-py agents")
+        lab["gpu1"].sh("systemctl start mesos-py-agent")
+
         lab.sh("ops", "ln -s mesos-py-cluster prod")
         lab["gpu2"].sh("groupadd vision; usermod -aG vision bob")
         lab.follow("logins.md", "Admit groups")

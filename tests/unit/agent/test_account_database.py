@@ -16,12 +16,15 @@ USERS = {
     "ann": (1, [11, 10, 12], "/bin/sh"),
     "eve": (2, [12], "/bin/sh"),
     "locked": (3, [10], "/usr/sbin/nologin"),
+    "old": (6, [10], "/bin/sh"),
     "0": (4, [10], "/bin/sh"),
 }
 
 
 @pytest.fixture(autouse=True)
-def groups(monkeypatch):
+def groups(monkeypatch, tmp_path):
+    monkeypatch.setattr(database, "SHADOW", tmp_path / "shadow")
+    database.SHADOW.write_text("ann:!:1:0:9:7::99999:\neve:*:1::::::\nold:*:1:::::0:\n+\n")
     entries = [pwd.struct_passwd((n, "", u, g[0], "", "/", s)) for n, (u, g, s) in USERS.items()]
     known = {name: grp.struct_group((name, "", n, [])) for n, name in ((10, "lab"), (11, "vision"))}
     monkeypatch.setattr(pwd, "getpwuid", {each.pw_uid: each for each in entries}.__getitem__)
@@ -37,7 +40,14 @@ def test_login_reports_primary_and_supplementary_groups_that_are_admitted():
 
 @pytest.mark.parametrize(
     ("uid", "message"),
-    [(0, "root"), (2, r"groups \(lab, vision\)"), (3, "nologin"), (4, "number"), (5, "no account")],
+    [
+        (0, "root"),
+        (2, r"groups \(lab, vision\)"),
+        (3, "nologin"),
+        (4, "number"),
+        (5, "no account"),
+        (6, "expired"),
+    ],
 )
 def test_login_of_an_unsuitable_account_is_refused(uid, message):
     with pytest.raises((Forbidden, InvalidValue), match=message):
@@ -50,7 +60,7 @@ def test_login_of_an_unsuitable_account_is_refused(uid, message):
         ("ann", ["lab", "vision"], "h1", None),
         ("ann", [], "h1", ["lab", "vision"]),
         ("ann", ["lab", "vision"], "former", ["lab", "vision"]),
-        *((name, ["lab"], "h1", []) for name in ("eve", "locked", "deleted")),
+        *((name, ["lab"], "h1", []) for name in ("eve", "locked", "old", "deleted")),
         ("deleted", ["lab"], "h2", None),
         ("deleted", [], "former", None),
     ],
