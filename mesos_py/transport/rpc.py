@@ -447,7 +447,8 @@ def _connect_failure(message: str) -> str:
         # gRPC servers give no reason when they reject a handshake.
         return (
             "it closed the connection; if it uses TLS, a valid client certificate may be required "
-            "(see MESOS_PY_IDENTITY), and otherwise TLS must be off"
+            "(see MESOS_PY_IDENTITY), and otherwise TLS must be off. A Unix login applies only to "
+            "the address that `mesos-py login` prints"
         )
     # gRPC nests its messages, with the OS error last.
     reason = message.rsplit("Failed to connect to remote host: ", 1)[-1]

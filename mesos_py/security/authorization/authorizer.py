@@ -138,7 +138,8 @@ class Authorizer:
         default = Decision(self.permissive, f"permissive={str(self.permissive).lower()}")
         if (account := account_of(principal)) is not None:
             own = self.admission.grants_of(account)
-            default = Decision(target in (own.get(action) or ()), LOGINS)
+            why = LOGINS if own else f"{LOGINS}: {self.admission.refusal(account)}"
+            default = Decision(target in (own.get(action) or ()), why)
             if not (default.allowed or (own and action in OPEN_TO_ACCOUNTS)):
                 return default
         for index, rule in enumerate(self.rules.get(action, ())):

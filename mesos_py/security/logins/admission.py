@@ -54,7 +54,9 @@ class Admission:
             raise Forbidden(f"the account {name} cannot log in; use an issued identity")
         if name in self.revoked:
             raise Forbidden(f"the operator has revoked the account {name}")
-        roles = [self.groups[each].replace(USER, name) for each in self.admitted(groups)]
+        # A resource plan cannot name a role that contains these characters.
+        part = name.replace(".", "_").replace("@", "_")
+        roles = [self.groups[each].replace(USER, part) for each in self.admitted(groups)]
         if not roles:
             listed = ", ".join(self.groups) or "there are none"
             raise Forbidden(f"the account {name} is in none of the admitted groups ({listed})")
@@ -64,6 +66,8 @@ class Admission:
         """Return why an account has no access, or None if it has."""
         if name not in self.accounts:
             return f"the cluster does not know the account {name}; run `mesos-py login`"
+        if not self.accounts[name]:
+            return f"the account {name} is disabled, deleted or in none of the admitted groups"
         try:
             self.roles_for(name, self.accounts[name])
         except Forbidden as error:

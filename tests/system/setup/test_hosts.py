@@ -106,6 +106,7 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
         assert agents(lab)["gpu3"]["attributes"] == {"rack": "a"}
         assert lab["gpu1"].sh(DAEMON_PIDS) == daemons
 
+        assert "is a master" in refusal(lab, f"{SETUP} --forget gpu1")
         lab.follow("install.md", "Remove a host")
         assert "127.0.1.1 gpu3\n" in lab["gpu3"].sh("cat /etc/hosts")
         assert "gpu3" not in lab.sh("ops", f"{SETUP} --dry-run")

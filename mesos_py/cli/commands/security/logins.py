@@ -65,7 +65,9 @@ def admit(
         new = (_without if remove else extended)(old, split(groups), split(hosts))
         if lifetime_s is not None:
             if not admission.MIN_LIFETIME_S <= lifetime_s <= admission.MAX_LIFETIME_S:
-                raise InvalidValue("--valid-for", f"{lifetime_s:g}s", "must be between 10s and 7d")
+                raise InvalidValue(
+                    "--valid-for", f"{lifetime_s:.0f}s", "must be between 10s and 7d"
+                )
             new = replace(new, lifetime_s=round(lifetime_s))
         if new != old:
             authority.set_admission(new)

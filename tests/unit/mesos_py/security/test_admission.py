@@ -103,7 +103,7 @@ def test_doctor_lists_the_work_of_removed_accounts_and_absent_login_hosts():
     work = [("@ann", "a"), ("eve", "b"), ("@eve", "c"), ("@eve", "d")]
     assert [each.message for each in doctor.check(policy, ["h2"], work)] == [
         "the login host h1 is not a connected agent",
-        "the account eve is in none of the admitted groups (lab), but it has c, d",
+        "the account eve is disabled, deleted or in none of the admitted groups, but it has c, d",
         "accounts that have logged in and have access: 1",
     ]
 
@@ -151,3 +151,7 @@ def test_token_for_named_agents_serves_no_other_name(tmp_path):
     assert (approve("a1", ["a1"]).is_named, approve("a1", []).is_named) == (True, False)
     with pytest.raises(Forbidden, match="only for a1"):
         approve("mail", ["a1"])
+
+
+def test_role_of_an_account_with_a_dot_is_one_that_a_plan_can_name():
+    assert acls().admission.roles_for("j.doe@uni", ["lab"]) == ["j_doe_uni"]

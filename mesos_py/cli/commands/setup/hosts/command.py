@@ -26,6 +26,7 @@ from mesos_py.cli.commands.setup.service import unit_path
 from mesos_py.cli.output import printable
 from mesos_py.config.flags import flags_of
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.security.directory.cluster import ClusterDirectory
 
 
 @click.command("hosts", short_help="Install or upgrade a cluster over SSH.")
@@ -112,7 +113,7 @@ def command(
             (groups, login_hosts, masters, zookeeper, assignments, archive, rollback)
         ):
             raise InvalidValue("--forget", "true", "needs a HOST, and no option that changes hosts")
-        _forget(inventory, hosts, dry_run=dry_run)
+        _forget(directory, inventory, hosts, dry_run=dry_run)
         return
     wanted, source = release.locate(archive)
     request = Request(
@@ -187,10 +188,14 @@ def _show(plan: Plan, request: Request) -> None:
             report(each.name, f"warning: {text}; see docs/guides/gpus.md")
 
 
-def _forget(inventory: Inventory, hosts: tuple[str, ...], *, dry_run: bool) -> None:
+def _forget(
+    directory: Path, inventory: Inventory, hosts: tuple[str, ...], *, dry_run: bool
+) -> None:
     for given in split(hosts):
-        if inventory.hosts.pop(inventory.name_of(given), None) is None:
+        if inventory.hosts.pop(name := inventory.name_of(given), None) is None:
             raise InvalidValue("HOST", given, "is not in the cluster's list of hosts")
+        if name in ClusterDirectory(directory).master_ids:
+            raise InvalidValue("HOST", given, "is a master; see docs/operations/zookeeper.md")
     if not dry_run:
         inventory.save()
     click.echo(f"{'Would forget' if dry_run else 'Forgot'} {', '.join(hosts)}.")
