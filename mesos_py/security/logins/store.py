@@ -76,7 +76,7 @@ class StoredLogin:
             try:
                 self.log_in(state)
             except (Refused, Unavailable) as error:
-                hint = "; run `mesos-py login`" if state.ssh else ""
+                hint = "; run `mesos-py login`, or name another login host" if state.ssh else ""
                 self._failure = type(error)(error.message.removesuffix(".") + hint)
                 left_s = state.expires_s - now_s
                 self._paused_until_s = time.time() + (left_s if 0 < left_s < _PAUSE_S else _PAUSE_S)

@@ -161,6 +161,11 @@ def test_three_masters_are_upgraded_with_the_leader_last(tmp_path, archive, grow
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         if grows:
             lab.follow("install.md", "Install")
+            lab.write("gpu1", "etc/limits.json", "{}")
+            lab.sh("ops", f"{SETUP} gpu1 --set master.rate-limits=/etc/limits.json")
+            assert "lacks /etc/limits.json" in refusal(lab, f"{SETUP} --masters gpu1,gpu2,gpu3")
+            for each in hosts:
+                lab.write(each, "etc/limits.json", "{}")
             lab.sh("ops", "cp -a mesos-py-cluster copy; mesos-py setup cluster copy gpu1 gpu2 gpu3")
             assert "also name gpu1" in refusal(lab, f"{SETUP} gpu2 gpu3 --security-dir copy")
         assert "need --zookeeper" in refusal(lab, f"{SETUP} --masters gpu1,gpu2,gpu3")
@@ -168,6 +173,9 @@ def test_three_masters_are_upgraded_with_the_leader_last(tmp_path, archive, grow
             unpack_zookeeper(lab[each].root / "opt/zookeeper")
         for heading in ("Three masters", "Act as the administrator", "Add a tenant"):
             lab.follow("install.md", heading)
+        if grows:
+            assert "limits.json" in lab["gpu3"].sh("cat /etc/mesos-py/master.conf")
+            assert "Logged in" in lab.sh("bob", "mesos-py login gpu3")
         tasks = start_tasks(lab, *hosts)
         offer_next_release(lab, archive, tmp_path)
         ask = "curl -sw '%{redirect_url}' --cacert mesos-py-cluster/admin/ca.pem -o /dev/null"

@@ -110,7 +110,9 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     fix = "Ask the owners to end these tasks, or use `mesos-py job hold` on the waiting work."
     yield from (Finding("queue", "cluster", WARNING, each, fix) for each in cluster.idle_bookings)
     if cluster.policy is not None:
-        for verdict in logins.check(cluster.policy, cluster.connected_hosts, cluster.work):
+        for verdict in logins.check(
+            cluster.policy, cluster.connected_hosts, cluster.work, len(cluster.masters)
+        ):
             yield Finding("logins", "cluster", *verdict)
     yield from zookeeper.check(cluster, now_s)
     for master in cluster.masters:

@@ -15,7 +15,7 @@ _MAX_LISTED: Final = 10
 
 
 def check(
-    policy: Summary, connected: Collection[str], work: Iterable[tuple[str, str]]
+    policy: Summary, connected: Collection[str], work: Iterable[tuple[str, str]], masters: int = 1
 ) -> Iterator[Verdict]:
     """Check a policy against the connected agents, and the (owner, description) pairs of work."""
     accounts = {each.name: each.groups for each in policy.revision.accounts}
@@ -25,6 +25,9 @@ def check(
         if host not in connected:
             fix = f"Start it, or run `mesos-py security admit DIR --remove --login-host {host}`."
             yield Verdict(WARNING, f"the login host {host} is not a connected agent", fix)
+    if masters > 1 and len(admission.hosts) == 1:
+        fix = "Add another host with `mesos-py security admit DIR --login-host HOST --apply`."
+        yield Verdict(WARNING, f"nobody can log in while {admission.hosts[0]} is down", fix)
     left: dict[str, list[str]] = {}
     for owner, description in work:
         if (name := account_of(owner)) and (why := admission.refusal(name)):

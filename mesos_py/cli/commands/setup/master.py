@@ -39,6 +39,8 @@ _MANAGED: Final = (
     *("zk", "issuer-file", "issuer-masters", "issuer-aliases", "tls-cert-file"),
     *("port", "http-port", "work-dir"),
 )
+# The flags that a new master must not copy from another master.
+OWN_FLAGS: Final = (*_MANAGED, "security-dir", "hostname", "ip", "advertise-ip", "reset-policy")
 
 
 @click.command("master", short_help="Install and start a master on this host.")

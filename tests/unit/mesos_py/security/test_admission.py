@@ -101,8 +101,9 @@ def test_doctor_lists_the_work_of_removed_accounts_and_absent_login_hosts():
     policy = Summary(policy={"acls": json.dumps({"logins": LOGINS})})
     policy.revision.accounts.extend(Account(name=k, groups=v) for k, v in ACCOUNTS.items())
     work = [("@ann", "a"), ("eve", "b"), ("@eve", "c"), ("@eve", "d")]
-    assert [each.message for each in doctor.check(policy, ["h2"], work)] == [
+    assert [each.message for each in doctor.check(policy, ["h2"], work, masters=3)] == [
         "the login host h1 is not a connected agent",
+        "nobody can log in while h1 is down",
         "the account eve is disabled, deleted or in none of the admitted groups, but it has c, d",
         "accounts that have logged in and have access: 1",
     ]

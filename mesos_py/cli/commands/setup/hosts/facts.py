@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -10,6 +11,7 @@ from typing import Any, Final
 
 from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.cli.commands.setup.hosts.release import Release
+from mesos_py.cli.commands.setup.master import OWN_FLAGS
 from mesos_py.cli.commands.setup.service import MANUAL
 from mesos_py.config import textfiles
 
@@ -39,6 +41,11 @@ class Facts:
         return dict(
             textfiles.parse_toml("config", self[f"{kind}.config"], source=source).get(kind, {})
         )
+
+    def shared_flags(self) -> dict[str, str]:
+        """Return the master's flags that all masters need, as values for --set."""
+        found = self.settings("master").items()
+        return {k: _as_text(v) for k, v in found if k.replace("_", "-") not in OWN_FLAGS}
 
     def other_program(self, kind: str, wanted: Release) -> str:
         """Return the program that a daemon runs if it is from another release, or else ""."""
@@ -105,3 +112,9 @@ class Facts:
 
 def _certificates(pem: str) -> set[str]:
     return set(re.findall(r"BEGIN CERTIFICATE-+([^-]+)", pem))
+
+
+def _as_text(value: object) -> str:
+    if isinstance(value, list):
+        return ",".join(map(_as_text, value))
+    return value if isinstance(value, str) else json.dumps(value)

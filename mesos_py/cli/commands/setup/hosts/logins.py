@@ -27,13 +27,14 @@ class Logins:
         old = Authority(directory).authorizer().admission if exists else Admission()
         agents = [each for each in plan.targets if "agent" in each.kinds]
         chosen = [_find(agents, each) for each in hosts]
-        if groups and not (hosts or old.hosts):
+        if not hosts and (groups or old.hosts):
             # Root on a master's host already controls the cluster, so this default adds no trust.
-            chosen = [each for each in agents if "master" in each.kinds]
+            masters = (each for each in agents if "master" in each.kinds)
+            chosen = [each for each in masters if not (old.hosts and each.facts.settings("master"))]
         names = [each.agent_name for each in chosen]
         self._new = extended(old, groups, names)
         options = [f"--login-host={each}" for each in names]
-        self._arguments = [*options, "--", str(directory), *groups] if groups or hosts else []
+        self._arguments = [*options, "--", str(directory), *groups] if groups or names else []
         asked = [each for each in agents if each.agent_name in self._new.hosts]
         for group in self._new.groups.keys() - old.groups.keys():
             if asked and not any(_has_group(each, group) for each in asked):

@@ -121,7 +121,7 @@ class Rollout:
 
     def _flags(self, target: Target, kind: str) -> list[str]:
         given = self._request.assignments[kind]
-        return [*given, *(target.facts.gpu_flags(given) if kind == "agent" else ())]
+        return [*given, *(target.facts.gpu_flags(given) if kind == "agent" else target.inherited)]
 
     def _copy(self, source: Path) -> None:
         if not self._lacking:

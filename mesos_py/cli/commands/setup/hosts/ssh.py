@@ -93,6 +93,10 @@ class Connection:
         in_root = ("env", "-C", "/", *command)
         return self.run(*self._sudo, *in_root, data=self._password_line + data)
 
+    def has_file(self, path: str) -> bool:
+        """Return whether a regular file exists on this host."""
+        return "file=0" in self.run_as_root("sh", "-c", 'test -f "$0"; echo file=$?', path)
+
     def _try_sudo(self) -> str:
         try:
             # A PAM module may admit the user without reading the password, although -n failed.

@@ -48,6 +48,8 @@ class Target:
     name: str = ""
     address: str = ""
     kinds: tuple[str, ...] = ()
+    # The FLAG=VALUE settings that a new master copies from an existing master.
+    inherited: tuple[str, ...] = ()
 
     @property
     def agent_name(self) -> str:
@@ -112,7 +114,9 @@ class Survey:
         for key, target in targets.items():
             wanted = {"master": target.name in master_ids, "agent": self._is_agent(key, target)}
             target.kinds = tuple(kind for kind in KINDS if wanted[kind])
-            self._fail(target.ssh.destination, *self._conflicts(target, plan))
+            self._fail(
+                target.ssh.destination, *self._conflicts(target, plan), *self._inherit(target, plan)
+            )
         self._stop_after_failures()
         self._check_options(plan)
         self._check_releases(plan)
@@ -205,6 +209,24 @@ class Survey:
                 yield "several masters need Java; install default-jre-headless"
             if (is_new or request.zookeeper) and "zookeeper-" not in facts["zookeeper"]:
                 yield "several masters need --zookeeper DIR, with ZooKeeper unpacked in DIR there"
+
+    def _inherit(self, target: Target, plan: Plan) -> list[str]:
+        """Give a new master the others' flags, so that a failover changes nothing.
+
+        Return a problem for each file that these flags name and the new master lacks.
+        """
+        source = next((each for each in plan.targets if each.facts.settings("master")), None)
+        if source is None or "master" not in target.kinds or target.facts.settings("master"):
+            return []
+        given = {each.partition("=")[0] for each in self._request.assignments["master"]}
+        flags = {k: v for k, v in source.facts.shared_flags().items() if k not in given}
+        target.inherited = tuple(f"{name}={value}" for name, value in flags.items())
+        paths = {name: value.removeprefix("file://") for name, value in flags.items()}
+        return [
+            f"it lacks {path}, which is the --{name} of the master {source.name}"
+            for name, path in paths.items()
+            if path.startswith("/") and source.ssh.has_file(path) and not target.ssh.has_file(path)
+        ]
 
     def _check_options(self, plan: Plan) -> None:
         request = self._request
