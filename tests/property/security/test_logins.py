@@ -64,8 +64,11 @@ class LoginRun(Run):
         except Unauthenticated:
             assert not (roles and self.is_valid(held)), "wrongly refused"
             return
-        assert roles, "wrong login"
         assert self.is_valid(held), "wrong login"
+        if name not in self.groups:
+            assert not any(caller.may(a, on) for a in Action for on in (None, name)), "wrong rights"
+            return
+        assert roles, "wrong login"
         self.checked += 1
         for action in OWN_USER:
             assert {each for each in NAMES if caller.may(action, each)} == {name}, "wrong rights"
