@@ -119,7 +119,11 @@ class Authenticator:
         if uses_secret and self.secrets.get(login.principal or "") != login.digest:
             return "the secret was changed or removed"
         account = login.account or account_of(login.principal)
-        return None if account is None else self.admission.refusal(account)
+        # An unknown account has no rights, but is not rejected here. A standby learns of a first
+        # login a moment after the leader, and must already redirect that account's first command.
+        if account is None or account not in self.admission.accounts:
+            return None
+        return self.admission.refusal(account)
 
     def why_ended(self, login: Login, now_s: float) -> str | None:
         """Return why an open stream must end, or None if it may go on.

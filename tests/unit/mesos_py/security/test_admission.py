@@ -156,3 +156,9 @@ def test_token_for_named_agents_serves_no_other_name(tmp_path):
 
 def test_role_of_an_account_with_a_dot_is_one_that_a_plan_can_name():
     assert acls().admission.roles_for("j.doe@uni", ["lab"]) == ["j_doe_uni"]
+
+
+def test_account_that_a_standby_does_not_know_yet_connects_without_any_right():
+    judge, certificate = Authenticator(admission=acls().admission), PeerCertificate("@new", 1, 9)
+    caller = Caller(Policy(acls()), judge.login(None, certificate, required=True, now_s=0))
+    assert not any(caller.may(action, on) for action in Action for on in (None, "new", "@new"))
