@@ -18,7 +18,7 @@ from typing import Final
 
 from agent.accounts import database
 from mesos_py.base.address import Address
-from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.errors import InvalidValue, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.security.joining import client as masters_client
 from mesos_py.security.logins import client, vouching
 from mesos_py.security.logins.admission import Admission
@@ -47,6 +47,7 @@ class LoginService:
         self._keeper = keeper
         self._tls = keeper.guard.tls
         self._masters = masters
+        self._leader: Address | None = None
         self._server: asyncio.Server | None = None
         # A slow directory server must not occupy the threads that launch tasks.
         self._threads = ThreadPoolExecutor(_THREADS, "logins")
@@ -159,5 +160,14 @@ class LoginService:
         return self._send(database.report_login(uid, key.decode(errors="replace"), self._admission))
 
     def _send(self, report: vouching.Report) -> object:
-        context = self._tls.current.client_context
-        return masters_client.post(self._masters(), context, vouching.PATH, report.encode(), dict)
+        context, body, failures = self._tls.current.client_context, report.encode(), []
+        # Start with the last leader, because a master whose host is down costs a whole timeout.
+        for master in sorted(self._masters(), key=lambda each: each != self._leader):
+            try:
+                answer = masters_client.post([master], context, vouching.PATH, body, dict)
+            except MasterUnreachable as error:
+                failures.append(error.message)
+            else:
+                self._leader = master
+                return answer
+        raise MasterUnreachable("; ".join(failures))
