@@ -34,7 +34,7 @@ def check(
             left.setdefault(why, []).append(description)
     for why, found in left.items():
         more = f" and {len(found) - _MAX_LISTED} more" * (len(found) > _MAX_LISTED)
-        fix = "Its running tasks go on, and no others start. End a job with `mesos-py job stop`."
+        fix = "Its tasks go on, and no others start. End them with `job stop` or `teardown`."
         yield Verdict(WARNING, f"{why}, but it has {', '.join(found[:_MAX_LISTED])}{more}", fix)
     if admission.hosts:
         count = sum(admission.refusal(each) is None for each in accounts)

@@ -73,6 +73,7 @@ class Admin:
         while (done := self.run("doctor")).returncode == 1 and time.monotonic() < deadline_s:
             time.sleep(_POLL_S)
         report = (done.stdout + done.stderr).strip()
-        click.echo(report if done.returncode else f"doctor: {done.stdout.splitlines()[-1]}")
+        is_clean = not done.returncode and "warning: 0" in report
+        click.echo(f"doctor: {done.stdout.splitlines()[-1]}" if is_clean else report)
         if done.returncode not in (Exit.OK, Exit.INCOMPLETE):
             raise Unavailable("the hosts are set up, but `mesos-py doctor` reports a problem")
