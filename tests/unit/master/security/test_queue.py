@@ -6,6 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from master.core.queue.listing import Listing
+from master.core.queue.work import Work
 from mesos_py.allocation import Need, Queued
 from mesos_py.cli import queue_text
 from mesos_py.cli.commands.doctor import checks, facts
@@ -151,3 +153,10 @@ async def test_extension_fails_on_a_silent_agent_and_on_an_old_agent(lab, monkey
     lab.world.cluster.agents[lab.agent.id].can_extend = False
     with pytest.raises(Refused, match="upgrade it"):
         await extend(lab, 7200)
+
+
+async def test_reason_of_the_callers_own_work_omits_a_hidden_role(lab):
+    work = Work("waiting", "eve", "eve", "mine", lab.framework.id, detail="waits for role 'ml'")
+    for caller, is_shown in ((UNRESTRICTED, True), (caller_without(Action.VIEW_ROLES), False)):
+        entry = Listing(lab.world.cluster, caller, lab.world.clock.now()).entry(work)
+        assert ("'ml'" in entry.reason) == is_shown
