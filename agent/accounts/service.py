@@ -1,6 +1,6 @@
 """Serve logins on a Unix socket, for as long as the policy has login hosts.
 
-An agent that is no login host listens too, only to tell its users where they can log in.
+An agent that is not a login host listens too, only to tell its users where they can log in.
 """
 
 from __future__ import annotations

@@ -96,7 +96,7 @@ class Survey:
                         Unknown(f"the leader did not send its policy: {error.message}")
                     )
                 except MesosPyError:
-                    pass  # The caller is no administrator, or the leader's release has no policy.
+                    pass  # The caller is not an administrator, or the leader is too old.
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
         return found
