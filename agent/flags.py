@@ -255,6 +255,15 @@ class AgentFlags(
         group="Isolation",
         help="Disk quota of containers that have no disk resource; 0 means none",
     )
+    service_forwarding: str = flag(
+        "auto",
+        kind=flags.choice("auto", "proxy", "off"),
+        group="Tasks and executors",
+        help=(
+            "How to forward the addresses of services: auto uses nftables if it can, and else a "
+            "proxy in the agent; with off, endpoint() returns one instance"
+        ),
+    )
     nested_containers: str = flag(
         "own-user",
         kind=flags.choice("off", "own-user", "any-user"),

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
+from agent.services.manager import Services
 from agent.usage.network_rates import should_report
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Backoff, Detector, Patience, rest
@@ -109,7 +110,9 @@ class MasterLink:
         access_token: str = "",
         *,
         policy: PolicyKeeper | None = None,
+        services: Services | None = None,
     ) -> None:
+        self._services = services
         self._policy = policy or PolicyKeeper(Guard())
         self._policy.on_change = self._report_policy
         # The security policy status last sent on the current stream, or None if the master does not
@@ -232,6 +235,7 @@ class MasterLink:
         opening = self._events.register_call()
         opening.register.instance, opening.register.attempt = self._instance, self._attempts
         opening.register.access_token = self._access_token
+        opening.register.service_forwarding = self._services.mode if self._services else ""
         self._policy_reported = self._policy.status
         opening.register.security_policy.CopyFrom(self._policy_reported)
         self._problems_reported = self._problems
@@ -302,6 +306,8 @@ class MasterLink:
                 # Copy the policy, because a reference to a protobuf submessage would keep the whole
                 # batch of events in memory.
                 self._policy.install(copy.deepcopy(event.security_policy))
+            elif event.type == Event.SERVICES and self._services is not None:
+                self._services.on_update(event.services)
             else:
                 events.append(event)
         if events:

@@ -29,6 +29,7 @@ from agent.isolation import base as isolation
 from agent.os_level.sandbox import SUPERVISORS
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.temporary import TempDirs
+from agent.services.manager import remove_rules
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock
@@ -76,6 +77,7 @@ async def clean_up(
         for container_id in bundle_ids(str(work_dir)):
             Bundle(str(work_dir), container_id, flags.get("image_runtime", "runc")).remove()
         shutil.rmtree(work_dir / SUPERVISORS, ignore_errors=True)
+        await asyncio.to_thread(remove_rules, work_dir)
         remove_results(str(work_dir))
         SecretStore(str(work_dir)).remove_all_but(())
         _remove_temp_dirs(str(work_dir))

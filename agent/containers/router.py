@@ -56,15 +56,18 @@ class Router:
         self,
         posix: Containerizer,
         docker: DockerContainerizer | None,
-        add_credentials: Callable[[ContainerSpec], ContainerSpec] = lambda spec: spec,
+        complete: Callable[[ContainerSpec], ContainerSpec] = lambda spec: spec,
     ) -> None:
-        """Create the router. `docker` is None if Docker is disabled."""
-        self._add_credentials = add_credentials
+        """Create the router. `docker` is None if Docker is disabled.
+
+        `complete` adds to a spec what the core does not know, such as credentials.
+        """
+        self._complete = complete
         self._posix = posix
         self._docker = docker
 
     def launch(self, spec: ContainerSpec) -> None:
-        spec = self._add_credentials(spec)
+        spec = self._complete(spec)
         kind = spec.container.type if spec.container is not None else None
         if self._docker is not None and kind == pb.ContainerInfo.DOCKER:
             self._docker.launch(spec)

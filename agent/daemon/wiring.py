@@ -49,6 +49,7 @@ from agent.ids import RandomIds
 from agent.isolation.runner import IsolatorRunner
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
+from agent.services.manager import Services
 from agent.templates.manager import Templates
 from agent.usage.collector import UsageCollector
 from agent.volumes.eraser import Eraser
@@ -77,6 +78,7 @@ class Components:
     sandboxes: SandboxManager
     usage: UsageCollector
     http_port: int
+    services: Services
 
 
 async def wire(
@@ -110,11 +112,11 @@ async def wire(
     files = _file_service(stack, base, core, sandboxes, registration)
     executors = ExecutorStreams(shell)
 
-    uploads = partial(from_leader, base.detector, base.identity)
-    fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics, uploads)
+    fetcher = _fetcher(base)
     launcher = _posix_launcher(base, shell, fetcher, sandboxes)
     launcher.signals.records = core
-    link = shutdown.link = _master_link(base, shell)
+    services = _services(stack, flags, core, shutdown)
+    link = shutdown.link = _master_link(base, shell, services)
     docker = containerizers.docker_launcher(
         dataclasses.asdict(flags), core_settings, shell, fetcher, metrics, launcher.signals
     )
@@ -124,9 +126,9 @@ async def wire(
     stack.push_async_callback(shutdown.close_launchers, launcher, docker)
     prober = create_prober(stack, core, shell, launcher, docker)
     nested = _nested_containers(flags, shell, launcher, docker)
-    router = _router(base, launcher, docker)
+    router = _router(base, launcher, docker, services)
     shell.wire(link, router, executors, files, prober, nested, volumes)
-    shell.use_templates(_templates(stack, shell, router))
+    shell.use_templates(_templates(stack, shell, router, services))
 
     docker_saved, others = containerizers.split(
         recovered.containers,
@@ -159,7 +161,7 @@ async def wire(
     _add_task_services(server, http, base, core, files, launcher, docker)
     await server.start()
     usage = UsageCollector(core.state, used, SystemClock())
-    return Components(core, shell, link, launcher, docker, sandboxes, usage, http.port)
+    return Components(core, shell, link, launcher, docker, sandboxes, usage, http.port, services)
 
 
 def _sandboxes(
@@ -229,7 +231,20 @@ def _file_service(
     return files
 
 
-def _master_link(base: Foundation, shell: Shell) -> MasterLink:
+def _fetcher(base: Foundation) -> Fetcher:
+    uploads = partial(from_leader, base.detector, base.identity)
+    return Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
+
+
+def _services(
+    stack: contextlib.AsyncExitStack, flags: AgentFlags, core: AgentCore, shutdown: Shutdown
+) -> Services:
+    services = Services(core.state, flags.service_forwarding)
+    stack.push_async_callback(lambda: services.close(keep_rules=shutdown.keep_tasks))
+    return services
+
+
+def _master_link(base: Foundation, shell: Shell, services: Services) -> MasterLink:
     return MasterLink(
         base.detector,
         shell,
@@ -238,6 +253,7 @@ def _master_link(base: Foundation, shell: Shell) -> MasterLink:
         identity=base.identity,
         access_token=base.logins.master_token,
         policy=base.policy,
+        services=services,
     )
 
 
@@ -259,9 +275,11 @@ def _posix_launcher(
     )
 
 
-def _router(base: Foundation, launcher: Launcher, docker: DockerLauncher | None) -> Router:
+def _router(
+    base: Foundation, launcher: Launcher, docker: DockerLauncher | None, services: Services
+) -> Router:
     credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
-    return Router(launcher, docker, credentials.add_to)
+    return Router(launcher, docker, lambda spec: services.names.add_to(credentials.add_to(spec)))
 
 
 async def _finish_upgrade(
@@ -277,8 +295,10 @@ async def _finish_upgrade(
             await asyncio.to_thread(thawing.thaw, executor)
 
 
-def _templates(stack: contextlib.AsyncExitStack, shell: Shell, router: Router) -> Templates:
-    templates = Templates(shell.core.state, router, shell)
+def _templates(
+    stack: contextlib.AsyncExitStack, shell: Shell, router: Router, services: Services
+) -> Templates:
+    templates = Templates(shell.core.state, router, shell, services)
     stack.push_async_callback(templates.close)
     return templates
 

@@ -90,3 +90,10 @@ def _named(user: User, entry: pwd.struct_passwd) -> User:
     # Unlike Path.is_dir, this never raises.
     exists = os.path.isdir(entry.pw_dir)  # noqa: PTH112
     return user._replace(name=entry.pw_name, home=entry.pw_dir if exists else "")
+
+
+def has_capability(number: int) -> bool:
+    """Return whether this process has the Linux capability with this number."""
+    with open("/proc/self/status") as file:  # noqa: PTH123
+        [effective] = (line.split()[1] for line in file if line.startswith("CapEff:"))
+    return bool(int(effective, 16) >> number & 1)

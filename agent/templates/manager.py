@@ -16,6 +16,7 @@ from agent.core.state.effects import ContainerSpec, ExecutorKey, RefreshTemplate
 from agent.core.state.records import Task
 from agent.core.tasks import templates
 from agent.os_level.signalling.targets import Target, notify_if_handled
+from agent.services.manager import Services
 from agent.templates.batches import Batches
 from agent.templates.outputs import Outputs
 from agent.templates.workers import Rendered, Workers
@@ -62,9 +63,12 @@ class _Instance:
 class Templates:
     """Renders and refreshes the templates of an agent's tasks. Must be used on the event loop."""
 
-    def __init__(self, state: AgentState, containers: Containers, events: Events) -> None:
+    def __init__(
+        self, state: AgentState, containers: Containers, events: Events, services: Services
+    ) -> None:
         """Create the manager, and track the templates of the recovered tasks in `state`."""
         self._s, self._containers, self._events = state, containers, events
+        self._services = services
         self._workers, self._batches = Workers(), Batches()
         self._instances: dict[str, _Instance] = {}
         # The running asyncio tasks, each with the Unix user that it works for.
@@ -161,6 +165,8 @@ class Templates:
     async def _render(self, task: Task, endpoints: str) -> list[Rendered]:
         texts = [each.text for each in task.info.templates.templates]
         values = templates.values_of(self._s, task) | {"endpoints": endpoints}
+        if task.info.templates.uses_addresses:
+            values |= await self._services.for_templates()
         return await self._workers.render(task.user, texts, values)
 
     async def _deliver(self, instance: _Instance, results: list[Rendered]) -> str:

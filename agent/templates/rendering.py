@@ -12,6 +12,7 @@ from jinja2 import Template, TemplateRuntimeError, TemplateSyntaxError
 
 from mesos_py.base.human_units import format_size
 from mesos_py.errors import shortened
+from mesos_py.model.service_addresses import ADDRESSES, PROXY, proxied
 from mesos_py.model.template_language import ENVIRONMENT
 
 # The limit on the combined output of all templates of one task.
@@ -27,28 +28,36 @@ class _Endpoint(dict[str, Any]):
 class _Lookups:
     """Implements the `endpoints()` and `endpoint()` functions that templates can call."""
 
-    def __init__(self, listed: Mapping[str, list[list[Any]]]) -> None:
-        self._listed = listed
+    def __init__(self, request: Mapping[str, Any]) -> None:
+        self._listed = json.loads(request["endpoints"] or "{}")
+        self._mode, self._unserved = request.get("forwarding"), request.get("unserved", {})
 
     def endpoints(self, job: str, port: str | None = None) -> list[_Endpoint]:
-        found, instances = [], self._listed[job]
-        for index, host, ports in instances:
-            if number := ports.get(port or next(iter(ports))):
-                address = f"[{host}]:{number}" if ":" in host else f"{host}:{number}"
-                found.append(
-                    _Endpoint(
-                        index=index, host=host, port=number, address=address, ports=dict(ports)
-                    )
-                )
-        if instances and not found:
-            known = ", ".join(instances[0][2])
-            raise TemplateRuntimeError(f"job {job!r} has no port {port!r}, only {known}")
-        return found
+        return _select(job, self._listed[job], port)
 
     def endpoint(self, job: str, port: str | None = None) -> _Endpoint:
+        if self._mode and (address := self._listed.get(ADDRESSES, {}).get(job)):
+            if problem := self._unserved.get(address[0]):
+                raise TemplateRuntimeError(f"this agent cannot forward to job {job!r}: {problem}")
+            ip, ports = proxied(*address) if self._mode == PROXY else address
+            return _select(job, [[0, ip, ports]], port)[0]
         if not (found := self.endpoints(job, port)):
             raise TemplateRuntimeError(f"job {job!r} has no ready endpoint")
         return found[0]
+
+
+def _select(job: str, instances: list[list[Any]], port: str | None) -> list[_Endpoint]:
+    found = []
+    for index, host, ports in instances:
+        if number := ports.get(port or next(iter(ports))):
+            address = f"[{host}]:{number}" if ":" in host else f"{host}:{number}"
+            found.append(
+                _Endpoint(index=index, host=host, port=number, address=address, ports=dict(ports))
+            )
+    if instances and not found:
+        known = ", ".join(instances[0][2])
+        raise TemplateRuntimeError(f"job {job!r} has no port {port!r}, only {known}")
+    return found
 
 
 def render_all(request: Mapping[str, Any]) -> list[tuple[str, str]]:
@@ -56,7 +65,7 @@ def render_all(request: Mapping[str, Any]) -> list[tuple[str, str]]:
     results, room = [], MAX_OUTPUT_BYTES
     for text in request["texts"]:
         try:
-            lookups = _Lookups(json.loads(request["endpoints"] or "{}"))
+            lookups = _Lookups(request)
             values = json.loads(request["constants"] or "{}") | {
                 "env": dict(request["env"]),
                 "secrets": dict(request["secrets"]),

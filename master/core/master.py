@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import Final
 
 from master.allocator.engine import Engine
-from master.core import scheduler_calls, security_policy
+from master.core import scheduler_calls, security_policy, service_addresses
 from master.core.agents import (
     decommission,
     devices,
@@ -458,6 +458,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "removal": lambda c, _, now: liveness.process_removals(c, now),
     "holdoff": lambda c, _, now: recovery.resume_offers(c, now),
     "security-policy": security_policy.send_queued,
+    "services": service_addresses.broadcast,
     "mark": identity.advance,
     "reports": identity.review_reports,
     "pulse": lambda c, _, now: c.renew_pulse(now),

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from master.api.stream_handler import StreamHandler
+from master.core import service_addresses
 from master.core.agents.devices import gpu_bounds
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
@@ -30,6 +31,7 @@ from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticate
 from mesos_py.model.job_credentials import PROBE_PATH
 from mesos_py.model.job_requests import PREFIX, content_of, json_response, make_request
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.service_addresses import PROXY
 from mesos_py.model.time_limits import encode_limits
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.acl_file import dump_acls
@@ -286,6 +288,7 @@ class JobHost:
         policies = self._cluster.policies
         limited = (role for role, policy in policies.items() if policy.limits_time)
         message = Input(time_limits=encode_limits(policies, limited))
+        message.only_proxies = self._cluster.service_table.modes == {PROXY}
         if not self.is_up:
             start = message.start
             start.records.update(self._registry.encoded(JOBS))
@@ -295,8 +298,10 @@ class JobHost:
             start.revocation_kill_grace_seconds = limits.revocation_seconds
             if not is_drill(self._cluster.identity.record.id):
                 start.notifications = self._notifications
-            elif self._notifications:
-                log.warning("a cluster from `restore --new-cluster` sends no notifications")
+            else:
+                start.copy_id = self._cluster.identity.record.id
+                if self._notifications:
+                    log.warning("a cluster from `restore --new-cluster` sends no notifications")
             start.log_level, start.log_format = self._flags.log_level, self._flags.log_format
         if (acls := self._guard.policy.authorizer) is not self._sent_acls:
             self._sent_acls, message.acls = acls, dump_acls(acls)
@@ -318,6 +323,8 @@ class JobHost:
                 audit(json.loads(record))
         if output.writes:
             await self._store(output.writes)
+        if output.HasField("services"):
+            service_addresses.publish(self._cluster, output.services, self._shell.now())
         for reply in output.replies:
             self._requests.answer(reply)
         for each in output.opens:

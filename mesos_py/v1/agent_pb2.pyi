@@ -13,6 +13,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from mesos_py.v1 import queue_pb2 as _queue_pb2
 from mesos_py.v1 import registry_pb2 as _registry_pb2
 from mesos_py.v1 import security_pb2 as _security_pb2
+from mesos_py.v1 import services_pb2 as _services_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -144,6 +145,7 @@ class Call(_message.Message):
         CAN_SIGNAL_FIELD_NUMBER: _builtins.int
         CAN_EXTEND_FIELD_NUMBER: _builtins.int
         CAN_HOLD_DEVICES_FIELD_NUMBER: _builtins.int
+        SERVICE_FORWARDING_FIELD_NUMBER: _builtins.int
         POSITION_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
@@ -175,6 +177,10 @@ class Call(_message.Message):
         """Whether the agent handles EXTEND_TASK."""
         can_hold_devices: _builtins.bool
         """Whether the agent handles DEACTIVATE_DEVICE and REACTIVATE_DEVICE."""
+        service_forwarding: _builtins.str
+        """How the agent serves the addresses of services: "kernel" or "proxy". Empty if the agent
+        does not handle SERVICES.
+        """
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -254,11 +260,12 @@ class Call(_message.Message):
             can_signal: _builtins.bool = ...,
             can_extend: _builtins.bool = ...,
             can_hold_devices: _builtins.bool = ...,
+            service_forwarding: _builtins.str = ...,
             position: _registry_pb2.Position | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "position", b"position", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_extend", b"can_extend", "can_hold_devices", b"can_hold_devices", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "slows_lenders", b"slows_lenders", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_extend", b"can_extend", "can_hold_devices", b"can_hold_devices", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "service_forwarding", b"service_forwarding", "slows_lenders", b"slows_lenders", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -684,6 +691,7 @@ class Event(_message.Message):
         EXTEND_TASK: Event._Type.ValueType  # 21
         DEACTIVATE_DEVICE: Event._Type.ValueType  # 22
         REACTIVATE_DEVICE: Event._Type.ValueType  # 23
+        SERVICES: Event._Type.ValueType  # 24
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -710,6 +718,7 @@ class Event(_message.Message):
     EXTEND_TASK: Event.Type.ValueType  # 21
     DEACTIVATE_DEVICE: Event.Type.ValueType  # 22
     REACTIVATE_DEVICE: Event.Type.ValueType  # 23
+    SERVICES: Event.Type.ValueType  # 24
 
     @_typing.final
     class Registered(_message.Message):
@@ -1260,6 +1269,7 @@ class Event(_message.Message):
     POSITION_FIELD_NUMBER: _builtins.int
     EXTEND_TASK_FIELD_NUMBER: _builtins.int
     DEVICE_HOLD_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def registered(self) -> Global___Event.Registered: ...
@@ -1313,6 +1323,8 @@ class Event(_message.Message):
     def device_hold(self) -> _types_pb2.DeviceHold:
         """For DEACTIVATE_DEVICE and REACTIVATE_DEVICE. The agent confirms with UPDATE_DEVICES."""
 
+    @_builtins.property
+    def services(self) -> _services_pb2.Update: ...
     def __init__(
         self,
         *,
@@ -1339,10 +1351,11 @@ class Event(_message.Message):
         position: _registry_pb2.Position | None = ...,
         extend_task: _queue_pb2.Extension | None = ...,
         device_hold: _types_pb2.DeviceHold | None = ...,
+        services: _services_pb2.Update | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "device_hold", b"device_hold", "drain", b"drain", "executor_message", b"executor_message", "extend_task", b"extend_task", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "device_hold", b"device_hold", "drain", b"drain", "executor_message", b"executor_message", "extend_task", b"extend_task", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "services", b"services", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "update_framework", b"update_framework"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "device_hold", b"device_hold", "drain", b"drain", "executor_message", b"executor_message", "extend_task", b"extend_task", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "device_hold", b"device_hold", "drain", b"drain", "executor_message", b"executor_message", "extend_task", b"extend_task", "kill_task", b"kill_task", "pause_task", b"pause_task", "ping", b"ping", "position", b"position", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "services", b"services", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "signal_task", b"signal_task", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from mesos_py.v1 import registry_pb2 as _registry_pb2
 from mesos_py.v1 import security_pb2 as _security_pb2
+from mesos_py.v1 import services_pb2 as _services_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -166,6 +167,7 @@ class Input(_message.Message):
         MAX_KILL_GRACE_SECONDS_FIELD_NUMBER: _builtins.int
         REVOCATION_KILL_GRACE_SECONDS_FIELD_NUMBER: _builtins.int
         NOTIFICATIONS_FIELD_NUMBER: _builtins.int
+        COPY_ID_FIELD_NUMBER: _builtins.int
         durable: _builtins.bool
         log_level: _builtins.str
         log_format: _builtins.str
@@ -174,6 +176,8 @@ class Input(_message.Message):
         revocation_kill_grace_seconds: _builtins.float
         notifications: _builtins.str
         """The text of the --notifications file, which holds secrets."""
+        copy_id: _builtins.str
+        """The cluster's ID if the cluster is a restored copy of another cluster."""
         @_builtins.property
         def records(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]: ...
         def __init__(
@@ -186,10 +190,11 @@ class Input(_message.Message):
             max_kill_grace_seconds: _builtins.float = ...,
             revocation_kill_grace_seconds: _builtins.float = ...,
             notifications: _builtins.str = ...,
+            copy_id: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["durable", b"durable", "log_format", b"log_format", "log_level", b"log_level", "max_kill_grace_seconds", b"max_kill_grace_seconds", "notifications", b"notifications", "records", b"records", "revocation_kill_grace_seconds", b"revocation_kill_grace_seconds"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "durable", b"durable", "log_format", b"log_format", "log_level", b"log_level", "max_kill_grace_seconds", b"max_kill_grace_seconds", "notifications", b"notifications", "records", b"records", "revocation_kill_grace_seconds", b"revocation_kill_grace_seconds"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -369,12 +374,15 @@ class Input(_message.Message):
     TIME_LIMITS_FIELD_NUMBER: _builtins.int
     GPU_BOUNDS_FIELD_NUMBER: _builtins.int
     ACCOUNTS_FIELD_NUMBER: _builtins.int
+    ONLY_PROXIES_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
     """The ACL document, in the first round and after each change."""
     hold: _builtins.str
     """Why no job may launch or kill a task in this round. Usually empty."""
+    only_proxies: _builtins.bool
+    """Whether all agents serve the addresses of services through proxies."""
     @_builtins.property
     def start(self) -> Global___Input.Start:
         """Only in the first round."""
@@ -422,10 +430,11 @@ class Input(_message.Message):
         time_limits: _abc.Mapping[_builtins.str, _types_pb2.TimeLimits] | None = ...,
         gpu_bounds: _abc.Iterable[Global___Input.GpuBound] | None = ...,
         accounts: _abc.Iterable[_security_pb2.Account] | None = ...,
+        only_proxies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -555,6 +564,7 @@ class Output(_message.Message):
     CALLS_FIELD_NUMBER: _builtins.int
     CLOSES_FIELD_NUMBER: _builtins.int
     WAKE_S_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     fatal: _builtins.str
     """Why the scheduler cannot load its records. It then exits."""
@@ -576,6 +586,8 @@ class Output(_message.Message):
     def calls(self) -> _containers.RepeatedCompositeFieldContainer[Global___Output.Calls]: ...
     @_builtins.property
     def closes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def services(self) -> _services_pb2.Update: ...
     def __init__(
         self,
         *,
@@ -588,10 +600,11 @@ class Output(_message.Message):
         calls: _abc.Iterable[Global___Output.Calls] | None = ...,
         closes: _abc.Iterable[_builtins.int] | None = ...,
         wake_s: _builtins.float | None = ...,
+        services: _services_pb2.Update | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_wake_s", b"_wake_s", "wake_s", b"wake_s"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_wake_s", b"_wake_s", "services", b"services", "wake_s", b"wake_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_wake_s", b"_wake_s", "audit", b"audit", "calls", b"calls", "closes", b"closes", "fatal", b"fatal", "opens", b"opens", "replies", b"replies", "round", b"round", "wake_s", b"wake_s", "writes", b"writes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_wake_s", b"_wake_s", "audit", b"audit", "calls", b"calls", "closes", b"closes", "fatal", b"fatal", "opens", b"opens", "replies", b"replies", "round", b"round", "services", b"services", "wake_s", b"wake_s", "writes", b"writes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__wake_s: _TypeAlias = _typing.Literal["wake_s"]  # noqa: Y015
     _WhichOneofArgType__wake_s: _TypeAlias = _typing.Literal["_wake_s", b"_wake_s"]  # noqa: Y015

@@ -2700,11 +2700,17 @@ class TaskTemplates(_message.Message):
     TEMPLATES_FIELD_NUMBER: _builtins.int
     CONSTANTS_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
+    USES_ADDRESSES_FIELD_NUMBER: _builtins.int
     constants: _builtins.str
     """A JSON object with the values that never change, such as the task's ports."""
     endpoints: _builtins.str
     """A JSON object with the ready instances of each job that the templates name. An instance is a
-    list such as [0, "node1", {"http": 31000}], with its index, host and ports.
+    list such as [0, "node1", {"http": 31000}], with its index, host and ports. The key
+    "@addresses" has the stable addresses of the jobs, such as ["248.1.2.3", {"http": 10000}].
+    """
+    uses_addresses: _builtins.bool
+    """Set by the agent if the task started with stable addresses. Older tasks go on without them,
+    because a changed output would restart these tasks.
     """
     @_builtins.property
     def templates(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskTemplates.Template]: ...
@@ -2714,10 +2720,11 @@ class TaskTemplates(_message.Message):
         templates: _abc.Iterable[Global___TaskTemplates.Template] | None = ...,
         constants: _builtins.str = ...,
         endpoints: _builtins.str = ...,
+        uses_addresses: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["constants", b"constants", "endpoints", b"endpoints", "templates", b"templates"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["constants", b"constants", "endpoints", b"endpoints", "templates", b"templates", "uses_addresses", b"uses_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, Final
 
+from agent.containers import hosts_file
 from agent.containers.conventions import AGENT, CA, agent_variables
 from agent.containers.docker import devices, parameters
 from agent.containers.docker import settings as known
@@ -114,6 +115,9 @@ def create_request(
     if docker.privileged:
         request.host["privileged"] = True
     parameters.apply(request, docker.parameters, privileged=settings.privileged)
+    if (names := spec.host_names()) and not request.host["network_mode"].startswith("container:"):
+        names = hosts_file.unlisted(hosts_file.of_host(), names)
+        request.host["extra_hosts"] = names | request.host.get("extra_hosts", {})
     devices.apply(request, spec, dockerd)
     _bound_pids(request, settings)
     if confined:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import re
 import resource
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from agent.containers import conventions
+from agent.containers import conventions, hosts_file
 from agent.containers.images import accounts, mounts, oci, rootfs, seccomp, shared_devices
 from agent.containers.images.binds import Bind, Binds
 from agent.containers.images.bundle import Bundle
@@ -23,12 +22,11 @@ from agent.core.tasks.launch import SHELL
 from agent.devices.oci import open_to_all_users
 from agent.isolation.base import Preparation
 from agent.os_level import resolver
-from agent.os_level.users import User
+from agent.os_level.users import User, has_capability
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
 
-_HOSTS: Final = Path("/etc/hosts")
-_CAP_SYS_RESOURCE: Final = 1 << 24
+_CAP_SYS_RESOURCE: Final = 24
 
 
 class BundleBuilder:
@@ -85,7 +83,7 @@ class BundleBuilder:
             home = accounts.add_account(files, listed, identity, settings.env.get("HOME", ""))
             settings = replace(settings, env={**settings.env, "HOME": home})
         process = oci.main_process(spec, settings, identity, extra, confined=confined)
-        binds = _write_network_files(files, spec, extra) | self._agent_binds(bundle, spec)
+        binds = _write_network_files(bundle, files, spec, extra) | self._agent_binds(bundle, spec)
         sources = replace(self._binds, has_secrets=main is not None)
         binds |= sources.prepare(spec, owner, [process["cwd"], home, *settings.volumes])
         in_home = [str(Path(each).parent) for each in binds if each.startswith(f"{home}/")]
@@ -126,22 +124,25 @@ def identity_of(user: User) -> Identity:
 
 
 def _write_network_files(
-    files: ImageFiles, spec: ContainerSpec, extra: Preparation
+    bundle: Bundle, files: ImageFiles, spec: ContainerSpec, extra: Preparation
 ) -> dict[str, Bind]:
     """Write name resolution files, such as /etc/hosts, into the container.
 
     Returns bind mounts for the files that must be mounted rather than written.
     """
     hostname = spec.container.hostname if spec.container is not None else ""
-    hosts = _HOSTS.read_bytes() if _HOSTS.exists() else b"127.0.0.1 localhost\n"
-    hosts = hosts.removesuffix(b"\n") + b"\n"
-    files.write(str(_HOSTS), hosts + f"127.0.1.1 {hostname}\n".encode() if hostname else hosts)
+    hosts = hosts_file.of_host() + (f"127.0.1.1 {hostname}\n".encode() if hostname else b"")
+    # The agent updates the names of services, so the file lives outside the container.
+    bundle.hosts_file.write_bytes(hosts_file.with_services(hosts, spec.host_names()))
+    bundle.hosts_file.chmod(0o644)
+    files.write(hosts_file.PATH, b"")
+    binds = {hosts_file.PATH: Bind("agent file", bundle.hosts_file)}
     files.write("/etc/hostname", os.fsencode(f"{hostname or os.uname().nodename}\n"))
     if resolver.BRIDGE_VARIABLE in extra.environment and (found := resolver.find()):
         files.write(resolver.DEFAULT, found[1])
     elif (default := Path(resolver.DEFAULT)).exists():
-        return {resolver.DEFAULT: Bind("agent file", default, read_only=True)}
-    return {}
+        binds[resolver.DEFAULT] = Bind("agent file", default, read_only=True)
+    return binds
 
 
 def _check_rlimits(extra: Preparation) -> None:
@@ -159,5 +160,4 @@ def _can_raise_rlimits() -> bool:
     uid_map = Path("/proc/self/uid_map")
     if uid_map.exists() and uid_map.read_text().split() != ["0", "0", str(2**32 - 1)]:
         return False
-    [effective] = re.findall(r"CapEff:\s*(\w+)", Path("/proc/self/status").read_text())
-    return bool(int(effective, 16) & _CAP_SYS_RESOURCE)
+    return has_capability(_CAP_SYS_RESOURCE)

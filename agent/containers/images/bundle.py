@@ -50,6 +50,10 @@ class Bundle:
     def pid_file(self) -> Path:
         return self.path / "pid"
 
+    @property
+    def hosts_file(self) -> Path:
+        return self.path / "hosts"
+
     def create(self) -> None:
         self.path.parent.mkdir(0o700, exist_ok=True)
         self.path.mkdir(0o700)
@@ -160,3 +164,9 @@ class Bundle:
 def bundle_ids(work_dir: str) -> set[str]:
     """Return the ids of the containers that have a bundle."""
     return {each.name for each in Path(work_dir, sandbox.BUNDLES).glob("*")}
+
+
+def hosts_files(work_dir: str) -> list[tuple[str, Path]]:
+    """Return the /etc/hosts of each bundle, with the ID of the task's container."""
+    found = Path(work_dir, sandbox.BUNDLES).glob("*/hosts")
+    return [(each.parent.name.partition(sandbox.BUNDLE_SEPARATOR)[0], each) for each in found]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -49,6 +49,8 @@ class ContainerSpec:
     # mounts) that make the devices usable.
     devices: tuple[str, ...] = ()
     device_edits: Edits = NO_EDITS
+    # Returns the current IP addresses of the owner's services, by host name. Thread-safe.
+    host_names: Callable[[], Mapping[str, str]] = dict
 
     def has_label(self, key: str) -> bool:
         """Return whether the executor or an initial task has the label."""

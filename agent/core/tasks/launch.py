@@ -16,6 +16,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.model.executor_equality import same_executor
 from mesos_py.model.images import has_image
+from mesos_py.model.service_addresses import ADDRESSES
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -132,6 +133,8 @@ def _run_command(
     variables = environment.command_variables(info.command)
     check_schedule.require_checks(info)
     devices.require_valid(s, [info], None)
+    if info.HasField("templates"):
+        info.templates.uses_addresses = f'"{ADDRESSES}"' in info.templates.endpoints
     executor = _executor(s, framework, key[1], None)
     spec = _spec(s, executor, info.command, [info])
     spec.volumes = mounts_in(info.resources)

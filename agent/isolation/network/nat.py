@@ -18,14 +18,16 @@ from pyroute2.netlink.nfnetlink import nftsocket as nft
 from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple, NFCTSocket
 from pyroute2.nftables.main import NFTables
 
-from agent.isolation.network import rules
+from agent.isolation.network import nftables, rules
 from agent.isolation.network.links import netlink_errors
 from agent.isolation.network.rules import Entry
 
 # Maximum map elements per batch, limited by the netlink socket buffer.
-_MAX_BATCH: Final = 2 * rules.CHUNK
+_MAX_BATCH: Final = 2 * nftables.CHUNK
 # Maximum ports per conntrack flush, because each one scans the whole table.
 _MAX_FLUSHED_PORTS: Final = 16
+_SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 32, 33
+_BUFFER_BYTES: Final = 16 * 1024 * 1024
 
 
 class Nat:
@@ -35,9 +37,7 @@ class Nat:
         self._table = table
 
     def exists(self) -> bool:
-        with netlink_errors("list the tables of nftables"), _netlink() as netlink:
-            found = netlink.request_get(nfgen_msg(), nft.NFT_MSG_GETTABLE)
-            return any(each.get_attr("NFTA_TABLE_NAME") == self._table for each in found)
+        return self._table in tables()
 
     def make(self, bridge: str, network: IPv4Network, ports: Sequence[Entry] = ()) -> None:
         """Create or replace the table, with exactly these port mappings."""
@@ -47,7 +47,7 @@ class Nat:
 
     def drop(self) -> None:
         """Delete the table if it exists."""
-        self._send("remove the table", rules.drop_table(self._table))
+        self._send("remove the table", nftables.drop_table(self._table))
 
     def ports(self) -> list[Entry]:
         """Return the current port mappings, or [] if the table does not exist."""
@@ -76,8 +76,32 @@ class Nat:
             self.change((), added[start : start + _MAX_BATCH])
 
     def _send(self, action: str, messages: Sequence[Any]) -> None:
-        with netlink_errors(f"{action} in {self._table}"), _netlink() as netlink:
-            netlink.nlm_request_batch(rules.batch(messages))
+        send(f"{action} in {self._table}", messages)
+
+
+def send(action: str, messages: Sequence[Any]) -> None:
+    """Apply nftables messages atomically. `action` describes them in an error."""
+    with netlink_errors(action), _netlink() as netlink:
+        # The kernel takes a batch only in one piece.
+        with contextlib.suppress(PermissionError):
+            netlink.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _BUFFER_BYTES)
+            netlink.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        netlink.nlm_request_batch(nftables.batch(messages))
+
+
+def tables() -> list[str]:
+    """Return the names of the host's IPv4 tables."""
+    with netlink_errors("list the tables of nftables"), _netlink() as netlink:
+        found = netlink.request_get(nfgen_msg(), nft.NFT_MSG_GETTABLE)
+        return [each.get_attr("NFTA_TABLE_NAME") for each in found]
+
+
+def chains(table: str) -> list[str]:
+    """Return the names of a table's chains, or [] if the table does not exist."""
+    with netlink_errors(f"list the chains of {table}"), _netlink() as netlink:
+        found = netlink.request_get(nfgen_msg(), nft.NFT_MSG_GETCHAIN)
+        own = (each for each in found if each.get_attr("NFTA_CHAIN_TABLE") == table)
+        return [each.get_attr("NFTA_CHAIN_NAME") for each in own]
 
 
 def flush_conntrack(ports: Sequence[Entry]) -> None:

@@ -283,6 +283,7 @@ def show_job(job: Json) -> None:
         ("Priority", job.get("priority")),
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
+        *(("Address", f"{text} ({name})") for name, text in job.get("addresses", {}).items()),
         ("Update", job["update"] and describe_update(job)),
         *(("Image", text) for text in _image_digests(job)),
         ("Schedule", job["schedule"]),

@@ -118,6 +118,7 @@ class Job:
     ended: Sequence[Task] = ()
     runs: Sequence[Run] = ()
     wait_reasons: Sequence[str] = ()
+    addresses: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass

@@ -34,6 +34,7 @@ from mesos_py.security.caller import Policy
 from mesos_py.v1.cell_pb2 import Watch
 from mesos_py.v1.jobs_pb2 import Input
 from mesos_py.v1.scheduler_pb2 import Call, Calls, Event
+from mesos_py.v1.services_pb2 import Update
 from mesos_py.v1.types_pb2 import GraceLimits
 
 # API requests are answered only between scheduling rounds, so rounds must be short.
@@ -57,6 +58,7 @@ class Effects:
 
     Attributes:
         writes: Changes to the registry, each of which is atomic.
+        services: Changes to the addresses of services, for all agents.
         opens: New scheduler streams, and the principal of each.
     """
 
@@ -64,6 +66,7 @@ class Effects:
     opens: list[tuple[int, str | None]] = field(default_factory=list)
     calls: list[tuple[int, Calls]] = field(default_factory=list)
     closes: list[int] = field(default_factory=list)
+    services: Update | None = None
 
 
 def _reraise(name: str, error: Exception) -> None:
@@ -91,9 +94,10 @@ class JobScheduler:
         new_id: Callable[[], str],
         durable: bool = True,
         default_user: str = "root",
+        copy_id: str = "",
     ) -> None:
         """Load the scheduler's state from stored records. Raises InvalidValue for a bad record."""
-        self.state = State(records, policy, new_id, clock.now())
+        self.state = State(records, policy, new_id, clock.now(), copy_id)
         wall_clock.limit_stored_times(self.state)
         self.clock, self.durable, self.default_user = clock, durable, default_user
         self.on_error: Callable[[str, Exception], None] = _reraise
@@ -186,6 +190,7 @@ class JobScheduler:
         self._received = False
         if not s.rewind.hold:
             self._run_jobs()
+            self._effects.services = s.addresses.take_update()
         for framework, link in self._streams.values():
             self._flush(link)
             if link.session.reconciling:

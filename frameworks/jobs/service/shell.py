@@ -49,6 +49,7 @@ class Shell:
             new_id=new_id,
             durable=first.start.durable,
             default_user=_own_user(),
+            copy_id=first.start.copy_id,
         )
         self._core.on_error = _log_failure
         self._core.state.on_event, self._core.state.on_crash = _log_event, _log_crash
@@ -79,6 +80,7 @@ class Shell:
         if not message.hold:
             self._courier.work()
         self._core.follow_registry(message)
+        self._core.state.addresses.only_proxies = message.only_proxies
         rights.set_time_limits(self._core.state, message.time_limits)
         if bounds := [Bound(dict(e.scalars), e.model, e.role) for e in message.gpu_bounds]:
             self._core.state.gpu_bounds = bounds
@@ -118,6 +120,8 @@ class Shell:
                 put={key: value for key, value in changes.items() if value is not None},
                 delete=[key for key, value in changes.items() if value is None],
             )
+        if effects.services is not None:
+            output.services.CopyFrom(effects.services)
         for stream, principal in effects.opens:
             output.opens.add(stream=stream, principal=principal)
         for stream, batch in effects.calls:

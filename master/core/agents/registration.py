@@ -14,7 +14,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.core import security_policy
+from master.core import security_policy, service_addresses
 from master.core.agents import (
     clones,
     devices,
@@ -390,6 +390,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.publish_agent(agent, now, attributes_changed=changed)
     _send_registered(c, agent)
     security_policy.on_registered(c, agent, call, now)
+    service_addresses.on_registered(c, agent, call)
     draining.on_registered(c, agent, call.draining, now)
     reregistration.merge_report(c, agent, checked.report, was_unreachable or first, now)
     idle_gpus.review(c, agent, now)

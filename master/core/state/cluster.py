@@ -40,6 +40,7 @@ from master.core.state.records import (
 from master.core.state.registry import AGENT, Registry
 from master.core.state.removal_limiter import RemovalLimiter
 from master.core.state.revocations import Revocations
+from master.core.state.service_table import ServiceTable
 from master.core.state.transactions import TransactionLimits, Transactions
 from master.core.state.windows import Windows, has_windows
 from mesos_py import allocation as alloc
@@ -213,7 +214,7 @@ class Cluster:
         self.inverse = InverseOfferState()
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
         self.revocations, self.plans = Revocations(), Plans()
-        self.security = PolicyDistribution()
+        self.security, self.service_table = PolicyDistribution(), ServiceTable()
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()

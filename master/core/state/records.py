@@ -637,6 +637,7 @@ class Agent:
     can_lend: bool = False
     can_signal: bool = False
     can_extend: bool = False
+    forwards_services: bool = False
     can_hold_devices: bool = False
     # Whether a transaction is waiting for preempted tasks on this agent to exit. A loan would
     # give their CPUs to other work.

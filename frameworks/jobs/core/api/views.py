@@ -77,6 +77,7 @@ def status(s: State, job: Job, limit: int) -> Json:
     return summary(s, job) | {
         "tasks": [_task(s, job, each) for each in first],
         "task_count": len(live),
+        "addresses": s.addresses.describe(job),
         "ended": job.ended[::-1],
         "runs": [_run(each) for each in reversed(job.runs.values())],
         "waits": waits.describe(s, job),

@@ -12,7 +12,7 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.spec.job import SERVICE, SYSTEM
-from frameworks.jobs.core.state.records import Attempt, Drain, Job
+from frameworks.jobs.core.state.records import Attempt, Drain, Job, short_name
 from frameworks.jobs.core.state.room import down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from mesos_py.cell.view import CellAgent
@@ -107,6 +107,32 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
             s.wake(job, s.now_s + MARGIN_S)
         else:
             attempts.stop(s, job, attempt, DRAINED)
+
+
+def is_still_needed(s: State, job: Job, attempt: Attempt) -> bool:
+    """Return whether a drained instance that cannot move must first let other services move.
+
+    A service that needs this instance, such as the client of a database, could not start elsewhere
+    once the instance has stopped. Clients can use a host name without declaring it, so all of the
+    owner's services count. If the answer is yes, set a timer to ask again.
+    """
+    if not (attempt.ready and attempt.ports):
+        return False
+    declared = s.referrers.get(short_name(job.name), {})
+    for other in s.jobs.values():
+        if other.type != SERVICE or other.spec.task.is_pinned:
+            continue
+        if (other.current.owner == job.current.owner or other in declared) and any(
+            _is_leaving(each, attempt.agent_id) for each in other.attempts.values()
+        ):
+            s.wake(job, s.now_s + MARGIN_S)
+            return True
+    return False
+
+
+def _is_leaving(attempt: Attempt, drained_id: str) -> bool:
+    is_drained = attempt.drain is not None and attempt.drain.deadline_s < math.inf
+    return (is_drained or attempt.agent_id == drained_id) and not attempt.lost_s
 
 
 def _shorten_drain_times(

@@ -108,6 +108,7 @@ def _delete(s: State, job: Job) -> None:
         s.erase(job, part)
     del s.jobs[job.name]
     s.files.release(job)
+    s.addresses.release(job)
     s.sweep_frameworks_of(job)
     s.dirty.pop(job, None)
     inputs.forget(s, job)

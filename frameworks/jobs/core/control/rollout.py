@@ -188,6 +188,9 @@ class Rollout:
         # at once.
         may_stop = available > max(self._min_available, min(1, limit))
         for each in sorted(moving, key=lambda each: (each.ready, self._down_s(each))):
+            if not is_movable(self._job) and evictions.is_still_needed(self._s, self._job, each):
+                self._wait(each.index, "stops for the drain once the other services have moved")
+                continue
             slot = Slot(each.index, up_until_s=self._down_s(each), leaves=each.agent_id)
             if (may_stop or not each.ready) and self._gains_from_stop(
                 version, slot, each, available

@@ -1,4 +1,4 @@
-"""Choose the ports on which Marathon's load balancers publish a service."""
+"""Choose the ports of a service's stable address, which Marathon's load balancers also use."""
 
 from __future__ import annotations
 
@@ -15,14 +15,27 @@ RANGE: Final = range(10_000, 65_536)
 def assign(s: State, job: Job, version: Version) -> list[int]:
     """Return the service port for each of the version's ports.
 
-    Prefer the number in the definition, then the number at the same position in the current
-    version, and then an unused number.
+    Prefer the number in the definition, then the current version's number for a port of the same
+    name or else at the same position, and then an unused number.
     """
     named = _named(version)
-    before = job.current.service_ports if job.versions else []
-    kept = {position: each for position, each in enumerate(before) if each not in named}
+    kept = _inherited(job.current, version, named) if job.versions and named else {}
     unused = _unused(s, named)
     return [each or kept.get(position) or next(unused, 0) for position, each in enumerate(named)]
+
+
+def _inherited(old: Version, new: Version, named: list[int]) -> dict[int, int]:
+    """Return the numbers that a new version keeps, by the position of its ports."""
+    positions = {port.name: position for position, port in enumerate(new.spec.task.ports)}
+    kept: dict[int, int] = {}
+    for position, number in enumerate(old.service_ports):
+        if number in named:
+            continue
+        if (name := old.spec.task.ports[position].name) in positions:
+            kept[positions[name]] = number
+        else:
+            kept.setdefault(position, number)
+    return kept
 
 
 def _named(version: Version) -> list[int]:

@@ -22,6 +22,8 @@ def add(s: State, job: Job, version: Version, cause: str, author: str | None) ->
     version.cause, version.author = cause, author
     version.service_ports = service_ports.assign(s, job, version)
     version.stable, version.uploads = False, version.spec.task.uploads
+    if job.versions and version.service_ports != job.current.service_ports:
+        s.dirty.update(s.referrers.get(version.spec.name, {}))
     s.sweep_frameworks_of(job)
     job.versions[version.number] = version
     s.index_references(job, version)

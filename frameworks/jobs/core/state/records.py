@@ -285,6 +285,11 @@ class Attempt:
         return self.ran and bool(self.healthy) and not (self.stopping or self.dying or self.lost_s)
 
     @property
+    def is_up(self) -> bool:
+        """Whether the task is running and not stopping, whatever its health."""
+        return self.ran and not (self.stopping or self.dying or self.lost_s)
+
+    @property
     def overdue_s(self) -> float:
         """When the task's `timeout` expires, or infinity if it has no timeout or is lending."""
         return math.inf if self.paused or not self.deadline_s else self.deadline_s + self.paused_s
@@ -532,6 +537,8 @@ class Job:
     notified: dict[str, list[float]] | None = field(default=None, metadata={"format": 11})
     # Why the latest notification was not sent.
     undelivered: str = field(default="", metadata={"format": 11})
+    # How many candidates for the service's IP address belonged to other jobs.
+    address_clashes: int = field(default=0, metadata={"format": 13})
     # Versions and runs are in ascending order.
     versions: dict[int, Version] = field(default_factory=dict, init=False)
     runs: dict[int, Run] = field(default_factory=dict, init=False)

@@ -9,6 +9,7 @@ from typing import Final
 
 from frameworks.jobs.core.spec.files import DIGEST_FIELD
 from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.addresses import Addresses
 from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.ledger import Ledger
@@ -94,7 +95,12 @@ class State:
     """
 
     def __init__(
-        self, records: Mapping[str, bytes], policy: Policy, new_id: Callable[[], str], now: Now
+        self,
+        records: Mapping[str, bytes],
+        policy: Policy,
+        new_id: Callable[[], str],
+        now: Now,
+        copy_id: str = "",
     ) -> None:
         self.policy, self.new_id, self.now = policy, new_id, now
         self.jobs = {job.name: job for job in store.load_jobs(records)}
@@ -106,6 +112,7 @@ class State:
         self.shape_lines = Lines(SHAPE_WIDTH, self.wake)
         self.framework_lines = Lines(FRAMEWORK_WIDTH, self.wake)
         self.volumes = Locations(records)
+        self.addresses = Addresses(copy_id, self.save)
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         # The job of each task in `Job.abandoned`, or None if the job no longer exists.
@@ -154,6 +161,7 @@ class State:
                 self.frameworks[attempt.framework_id].tasks[attempt.task_id] = job
             for retry in job.retries.values():
                 retry.due_s = self.now_s + min(retry.delay_s, retry.not_before_s - self.now.wall_s)
+            self.addresses.touch(job)
             self.pin_uploads(job)
             for version in job.versions.values():
                 self.index_references(job, version)
@@ -179,6 +187,7 @@ class State:
 
     def _on_record_change(self, job: Job, part: store.Part | None) -> None:
         job.endpoints = None
+        self.addresses.touch(job)
         if job.submission is not None:
             self.ledger.touch(job.submission)
         if isinstance(part, Version) and part.spec.task.fixed_ports:

@@ -14,7 +14,7 @@ from frameworks.jobs.core.state.submission import Submission
 from mesos_py.builders.containers import is_cache
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 12
+FORMAT: Final = 13
 # Records are written in the oldest storage format that can represent them, so that release 0.3.0
 # can read them until a job uses a newer feature. Each new dataclass field declares its format in
 # its `metadata`.

@@ -9,6 +9,7 @@ from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version, Wait
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_size
+from mesos_py.model.service_addresses import ADDRESSES
 from mesos_py.model.templates import MAX_ENDPOINT_BYTES
 from mesos_py.security.authorization.actions import Action
 
@@ -33,8 +34,11 @@ def may_read(s: State, version: Version, job: Job) -> bool:
 def endpoints_for(s: State, job: Job, version: Version) -> str:
     """Return `TaskTemplates.endpoints` for a version, and wake the job when they change."""
     names = sorted({each.job for each in version.reads})
-    pairs = (f"{json.dumps(name)}:{_read(s, job, version, name)}" for name in names)
-    return "{" + ",".join(pairs) + "}"
+    pairs = [f"{json.dumps(name)}:{_read(s, job, version, name)}" for name in names]
+    required = sorted({each.job for each in version.reads if each.is_required})
+    others = {name: visible(s, version, name) for name in required}
+    addresses = {name: other and s.addresses.of(other) for name, other in others.items()}
+    return "{" + ",".join([*pairs, f'"{ADDRESSES}":{json.dumps(addresses)}']) + "}"
 
 
 def publish(s: State, job: Job) -> None:
@@ -75,6 +79,9 @@ def _read(s: State, reader: Job, version: Version, name: str) -> str:
     s.wake(reader, s.now_s + _RECHECK_S)
     if (job := naming.referent(s, version, name)) is None:
         return _EMPTY
+    if job is reader:
+        # The members of a quorum must find each other before any of them can be ready.
+        return _instances(job, only_ready=False)
     if job.name not in s.readers:
         s.readers[job.name] = _instances(job), {}
     text, readers = s.readers[job.name]
@@ -82,12 +89,13 @@ def _read(s: State, reader: Job, version: Version, name: str) -> str:
     return text if visible(s, version, name) else _EMPTY
 
 
-def _instances(job: Job) -> str:
-    """List the index, host and ports of each ready instance, as JSON."""
+def _instances(job: Job, *, only_ready: bool = True) -> str:
+    """List the index, host and ports of each ready or running instance, as JSON."""
     listed = []
-    ready = (each for each in job.attempts.values() if each.ready and any(each.ports))
-    # List an index's newest task first. During an update, the template function `endpoint` then
-    # picks the replacement, not the task that is about to stop.
+    live = (each for each in job.attempts.values() if each.is_up and any(each.ports))
+    ready = (each for each in live if each.ready or not only_ready)
+    # List an index's newest task first, so that a template that takes one instance picks the
+    # replacement, not the task that is about to stop.
     for each in sorted(ready, key=lambda each: (each.index, -each.start_s, each.task_id)):
         ports = zip(job.version_of(each).spec.task.ports, each.ports, strict=True)
         listed.append((each.index, each.host, {port.name: n for port, n in ports if n}))

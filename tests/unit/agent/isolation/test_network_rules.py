@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 
-from agent.isolation.network import rules
+from agent.isolation.network import nftables, rules
 from agent.isolation.network.requests import PortMapping
 from agent.isolation.network.rules import Entry
 
@@ -28,12 +28,12 @@ def through_the_wire(message):
 
 
 def test_nftables_batch_is_wrapped_in_begin_and_end_messages():
-    made = rules.batch(rules.drop_table("t"))
+    made = nftables.batch(nftables.drop_table("t"))
     assert [message["header"]["type"] for message in (made[0], made[-1])] == [0x10, 0x11]
 
 
 def test_nftables_drop_table_creates_the_table_first_to_be_idempotent():
-    assert kinds(rules.drop_table("t")) == [nft.NFT_MSG_NEWTABLE, nft.NFT_MSG_DELTABLE]
+    assert kinds(nftables.drop_table("t")) == [nft.NFT_MSG_NEWTABLE, nft.NFT_MSG_DELTABLE]
 
 
 def test_new_nftables_table_replaces_any_existing_table():
@@ -65,7 +65,7 @@ def test_nftables_set_elements_are_encoded_as_nft_encodes_them():
 
 
 def test_large_nftables_element_lists_are_split_across_messages():
-    many = [Entry("tcp", port, ADDRESS, port) for port in range(1, 2 * rules.CHUNK + 2)]
+    many = [Entry("tcp", port, ADDRESS, port) for port in range(1, 2 * nftables.CHUNK + 2)]
     assert len(rules.add("t", many)) == len(rules.remove("t", many)) == 3
     for message in rules.add("t", many):
         message.encode()

@@ -1,0 +1,1 @@
+"""Forward the stable addresses of services to their ready instances."""
