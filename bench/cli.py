@@ -53,6 +53,7 @@ BENCHES: Final = {
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
     "submissions": "bench.jobs.submissions",
+    "services": "bench.services",
     "templates": "bench.jobs.templates",
     "mapreduce": "bench.mapreduce",
     "opportunism": "bench.opportunism",

@@ -41,7 +41,8 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 # Debian lacks Traefik, and version 3 has no Marathon provider.
 readonly TRAEFIK_VERSION=2.11
-readonly JUPYTER=.cache/jupyter JUPYTER_VERSION=4.7.0
+readonly JUPYTER_VERSION=4.7.0
+readonly WEB_STACK=('celery[redis]==5.7.0' fastapi==0.170.9 uvicorn==0.58.0)
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 die() { say "$@"; exit 1; }
@@ -121,15 +122,17 @@ install_pymesos() {
     fi
 }
 
-# JupyterLab runs in tasks, so it stays out of .venv.
-install_jupyter() {
-    [ ! -d "$JUPYTER" ] || return 0
-    say "installing JupyterLab into $JUPYTER"
-    "$DEBIAN_PYTHON" -m venv --without-pip "$JUPYTER" &&
-        "$VENV/bin/python" -m pip --disable-pip-version-check --python "$JUPYTER/bin/python" \
-            install -qq "jupyterlab==$JUPYTER_VERSION" && return 0
-    rm -rf "$JUPYTER"
-    [ "${CI:-}" != true ] || die "JupyterLab, which tests need, cannot be installed"
+# Install Python packages into .cache/$1. They run in tasks, so they stay out of .venv.
+install_for_tasks() {
+    local target=.cache/$1
+    shift
+    [ ! -d "$target" ] || return 0
+    say "installing $* into $target"
+    "$DEBIAN_PYTHON" -m venv --without-pip "$target" &&
+        "$VENV/bin/python" -m pip --disable-pip-version-check --python "$target/bin/python" \
+            install -qq "$@" && return 0
+    rm -rf "$target"
+    [ "${CI:-}" != true ] || die "cannot install $*, which tests need"
 }
 
 # Install the program $1 from conda-forge into .cache/$1. $2 is the version, as in "=2.11".
@@ -285,7 +288,9 @@ main() {
         install_from_conda_forge traefik "=$TRAEFIK_VERSION"
         install_from_conda_forge conda
         install_from_conda_forge uv
-        install_jupyter
+        install_from_conda_forge redis-server
+        install_for_tasks jupyter "jupyterlab==$JUPYTER_VERSION"
+        install_for_tasks web-stack "${WEB_STACK[@]}"
     fi
     wait
 }

@@ -182,6 +182,7 @@ def _listen(protocol: str, address: _Address) -> socket.socket:
         sock = unless_bound.enter_context(socket.socket(type=kind))
         # The agents of one Unix user share the address, as in `mesos-py local`.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, protocol == "tcp")
         sock.setblocking(False)
         sock.bind(address)
         if protocol == "tcp":

@@ -3,6 +3,7 @@
 import functools
 import random
 
+from master.core import service_addresses
 from master.core.agents import decommission, draining, maintenance
 from master.core.roles import policies
 from master.core.state.cluster import Options
@@ -25,6 +26,9 @@ class Cluster(VirtualMaster):
         processes: Every process that an agent has launched, by task ID.
         missing_uris: The URIs that agents fail to fetch.
     """
+
+    # The agents' `service_forwarding`. Without it, `endpoint()` returns one instance.
+    forwarding = ""
 
     def __init__(
         self, seed=0, allocator="drf", latency_s=0.002, start_wall_s=START_WALL_S, **options
@@ -76,6 +80,10 @@ class Cluster(VirtualMaster):
 
     def _operate(self, request, *arguments):
         request(self.core.cluster, *arguments, lambda _: None, self.now())
+        self._deliver()
+
+    def publish(self, update):
+        service_addresses.publish(self.core.cluster, update, self.now())
         self._deliver()
 
     def drain(self, host, deadline_s=None, **config):

@@ -69,6 +69,7 @@ class Process:
             "env": self.env,
             "secrets": {},
             "endpoints": endpoints,
+            "forwarding": given.uses_addresses and self.host.cluster.forwarding,
         }
         return render_all(values | {"texts": [each.text for each in given.templates]})
 
@@ -126,6 +127,7 @@ class Host:
     """A machine with an agent. Set `broken` to make every new process exit with an error."""
 
     def __init__(self, cluster, name, resources, attributes):
+        self.services = {}
         self.cluster, self.name = cluster, name
         self.attributes = {"hostname": name} | {k: str(v) for k, v in attributes.items()}
         self.link = None
@@ -202,7 +204,9 @@ class Host:
         if self.link is None and not self.partitioned:
             self.cluster.log(f"{self.name} registers")
             self.link = self.cluster.connect(self)
-            self._send(self._core.register_call("0.3.0", 1))
+            call = self._core.register_call("0.3.0", 1)
+            call.register.service_forwarding = self.cluster.forwarding
+            self._send(call)
 
     def closed(self, reason):
         self.link = None
@@ -215,8 +219,14 @@ class Host:
         if event.type in (Event.REFUSED, Event.SHUTDOWN):
             self.partitioned = True
             self._input(self._core.on_master_shutdown, "removed")
+        elif event.type == Event.SERVICES:
+            self._transmit(lambda: self._on_services(event.services))
         else:
             self._transmit(lambda: self._input(self._core.on_master_event, event))
+
+    def _on_services(self, update):
+        merged = ({} if update.complete else self.services) | {s.ip: s for s in update.services}
+        self.services = {ip: each for ip, each in merged.items() if each.name}
 
     def _send(self, call):
         # The two cores must not share a mutable message.

@@ -200,6 +200,8 @@ class Shell:
                 self.records[key] = value
 
     def _send(self, effects):
+        if effects.services is not None and getattr(self.master, "forwarding", ""):
+            self.master.publish(effects.services)
         for number, principal in effects.opens:
             self._count_effect()
             stream = self._streams[number] = _Stream(self, number)

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.kit.agent.dockerd import IMAGE, NEEDS
+from tests.kit.service_names import NameContract
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
 from tests.kit.templates import TemplateContract
 from tests.kit.waiting import until
@@ -32,4 +33,8 @@ class TestDocker(StoppingContract):
 
 
 class TestTemplateSignals(TemplateContract):
+    pass
+
+
+class TestServiceNames(NameContract):
     pass

@@ -101,6 +101,12 @@ const Summary = ({ job }: { job: Status }) => (
                 </div>
               )),
           ],
+          [
+            "Address",
+            Object.entries(job.addresses)
+              .map(([name, address]) => `${address} (${name})`)
+              .join(", "),
+          ],
           ["Schedule", job.schedule],
           ["Next run", job.next_run_time && <Time at={job.next_run_time} />],
           ["Last success", job.last_success_time && <Time at={job.last_success_time} />],

@@ -105,6 +105,7 @@ export interface Status extends Job {
   task_count: number;
   task_limit: number;
   task_prefix: string;
+  addresses: Record<string, string>;
   framework_ids: string[];
   may_change: boolean;
   ended: Instance[];

@@ -1,0 +1,187 @@
+"""Stable addresses: what the job scheduler and the master tell the agents."""
+
+import random
+
+import pytest
+
+from frameworks.jobs.core.state import addresses
+from master.core import service_addresses
+from tests.kit.job_world.world import HTTP, World, service
+
+pytestmark = pytest.mark.long
+
+CLIENT = service("client", templates=[{"env": "WEB", "text": '{{ endpoint("web") }}'}])
+
+
+class Forwarding(World):
+    forwarding = "kernel"
+
+    @property
+    def agents(self):
+        return list(self.hosts.values())
+
+    def address(self, name="web", port="http"):
+        return self.status(name)["addresses"][port]
+
+
+def targets(host, address):
+    ip, number = address.split(":")
+    ports = host.services[ip].ports if ip in host.services else ()
+    return {(i.host, i.port) for p in ports if p.number == int(number) for i in p.instances}
+
+
+def serving(world, variable="PORT"):
+    return {(p.host.name, int(p.env[variable])) for p in world.alive("web") if p.serving}
+
+
+@pytest.fixture
+def world():
+    made = Forwarding()
+    made.deploy(service(instances=2, **HTTP))
+    return made
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda world: world.apply(service(command="v2 healthy_s=8", instances=2, **HTTP)),
+        lambda world: world.apply(service(instances=2, **HTTP | {"ports": [{"name": "www"}]})),
+        lambda world: world.drain(world.alive("web")[0].host),
+        World.fail_over,
+    ],
+    ids=["update", "renamed-port", "drain", "failover"],
+)
+def test_address_leads_only_to_serving_instances_and_the_client_keeps_running(world, change):
+    world.deploy(CLIENT | {"require": {"hostname": world.add_host().name}})
+    [client] = world.alive("client")
+    assert client.rendered == [world.address()]
+
+    change(world)
+    for _ in range(400):
+        world.run_for(0.2)
+        assert len(found := targets(client.host, client.rendered[0])) >= 2
+        assert found <= serving(world)
+
+    assert world.launches("client") == [client]
+
+
+def test_canary_is_one_target_among_the_instances(world):
+    policy = {"canary": 1, "promote": "manual"}
+    world.apply(service(command="v2", instances=2, update=policy, **HTTP))
+    world.run_for(30)
+
+    assert targets(world.agents[0], world.address()) == serving(world)
+    assert len(serving(world)) == 3
+
+
+def test_client_keeps_the_address_without_a_warning_while_the_service_is_stopped(world):
+    world.deploy(CLIENT)
+
+    world.post("web", "stop")
+    world.run_for(60)
+
+    assert targets(world.agents[0], world.address()) == set()
+    assert (len(world.launches("client")), world.status("client").get("warning")) == (1, None)
+
+
+def test_port_keeps_its_number_when_another_port_is_put_before_it(world):
+    before = world.address()
+
+    world.deploy(service(instances=2, ports=[{"name": "metrics"}, {"name": "http"}]))
+    world.run_for(10)
+
+    assert world.address() == before
+    assert targets(world.agents[0], before) == serving(world, "PORT_http")
+
+
+def test_client_follows_a_changed_service_port(world):
+    world.deploy(CLIENT)
+
+    world.apply(service(instances=2, **HTTP | {"ports": [{"name": "http", "service": 80}]}))
+    world.run_for(5)
+
+    assert world.launches("client")[-1].rendered == [world.address()]
+    assert world.address().endswith(":80")
+
+
+def test_address_of_a_deleted_service_is_not_given_to_the_next_job(world):
+    before = world.address()
+    world.delete("web")
+    world.until(lambda: not world.names())
+
+    world.deploy(service(**HTTP))
+
+    assert [len(each.services) for each in world.agents] == [1, 1, 1]
+    assert targets(world.agents[0], before) == set()
+
+
+def test_jobs_whose_hashes_clash_keep_distinct_addresses_after_a_failover(monkeypatch):
+    monkeypatch.setattr(addresses, "ip_for", lambda seed: f"248.0.0.1{seed[-1]}")
+    world = Forwarding()
+    for name in "abc":
+        world.deploy(service(name, **HTTP))
+    world.delete("a")
+    world.run_for(30)
+
+    world.fail_over()
+    world.run_for(30)
+
+    assert [world.address(name) for name in "bc"] == ["248.0.0.11:10001", "248.0.0.12:10002"]
+
+
+def test_address_needs_no_newer_storage_format():
+    world = Forwarding()
+    world.deploy(service(ports=[{"name": "http"}]))
+
+    assert (bool(world.address()), world.shell.records["jobs/format"]) == (True, b"3")
+
+
+def test_job_lists_its_own_instances_before_they_are_ready():
+    world = Forwarding()
+    peers = {"path": "n", "text": '{{ endpoints("web") | length }}', "on_change": "none"}
+    world.apply(service(command="healthy_s=25", instances=3, templates=[peers], **HTTP))
+    world.apply(service("other", templates=[peers]))
+
+    world.run_for(10)
+
+    assert [each.rendered for each in world.alive("web")] == [["3"]] * 3
+    assert world.alive("other")[0].rendered == ["0"]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_all_agents_agree_with_discovery_after_random_faults(seed, monkeypatch):
+    # Half of the runs exceed the master's rate limit.
+    monkeypatch.setattr(service_addresses, "_AGENTS_PER_S", 1 if seed % 2 else 10_000)
+    world, chance = Forwarding(seed=seed), random.Random(seed)
+    world.deploy(service(**HTTP))
+    for _ in range(15):
+        host = chance.choice(world.agents)
+        world.apply(service(command=chance.choice("ab"), instances=chance.randint(1, 4), **HTTP))
+        world.run_for(chance.uniform(0, 3))
+        chance.choice([world.fail_over, world.shell.crash, host.partition, world.add_host])()
+        world.run_for(chance.uniform(3, 20))
+        host.heal()
+    world.run_for(300)
+
+    listed = {(each["host"], each["port"]) for each in world.endpoints()}
+    assert listed == serving(world) != set()
+    assert all(targets(each, world.address()) == listed for each in world.agents)
+
+
+@pytest.mark.parametrize("is_apart", [False, True])
+def test_drain_stops_a_database_only_after_its_client_has_moved(is_apart):
+    world = Forwarding(hosts=0)
+    drained = [world.add_host()]
+    volume = {"id": "db", "path": "data", "size": "10MB"}
+    world.deploy(service(volume=volume, cpus=4 if is_apart else 1, **HTTP))
+    drained += [world.add_host()] if is_apart else []
+    world.deploy(CLIENT)
+    [database], [client], spare = world.alive("web"), world.alive("client"), world.add_host()
+    world.run_for(5)
+
+    for host in drained:
+        world.drain(host)
+    world.until(lambda: all(map(world.is_drained, drained)), within_s=60)
+
+    assert client.ended_s < database.signalled_s
+    assert [each.host for each in world.alive("client")] == [spare]
