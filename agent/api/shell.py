@@ -33,6 +33,7 @@ from agent.core.state.effects import (
     LaunchContainer,
     LinkVolumes,
     MasterShutdown,
+    PrepareSuccessor,
     RefreshTemplates,
     SendExecutor,
     SendMaster,
@@ -189,6 +190,7 @@ class Shell:
         self._templates = templates
         self._handlers[LaunchContainer] = partial(self._launch, templates.launch)
         self._handlers[RefreshTemplates] = templates.refresh
+        self._handlers[PrepareSuccessor] = templates.prepare
 
     def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
         if patterns := getattr(effect.spec.holders[0], "outputs", None):

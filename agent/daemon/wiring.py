@@ -30,6 +30,7 @@ from agent.containers.images.bundle import bundle_ids
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
+from agent.containers.prefetch import prefetch
 from agent.containers.probe_routing import create_prober
 from agent.containers.recovery import thawing
 from agent.containers.router import Router
@@ -50,7 +51,7 @@ from agent.isolation.runner import IsolatorRunner
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
 from agent.services.manager import Services
-from agent.templates.manager import Templates
+from agent.templates.manager import Download, Templates
 from agent.usage.collector import UsageCollector
 from agent.volumes.eraser import Eraser
 from agent.volumes.links import VolumeLinks
@@ -128,7 +129,15 @@ async def wire(
     nested = _nested_containers(flags, shell, launcher, docker)
     router = _router(base, launcher, docker, services)
     shell.wire(link, router, executors, files, prober, nested, volumes)
-    shell.use_templates(_templates(stack, shell, router, services))
+    shell.use_templates(
+        _templates(
+            stack,
+            shell,
+            router,
+            services,
+            partial(prefetch, core_settings.provided, fetcher, launcher, docker),
+        )
+    )
 
     docker_saved, others = containerizers.split(
         recovered.containers,
@@ -296,9 +305,13 @@ async def _finish_upgrade(
 
 
 def _templates(
-    stack: contextlib.AsyncExitStack, shell: Shell, router: Router, services: Services
+    stack: contextlib.AsyncExitStack,
+    shell: Shell,
+    router: Router,
+    services: Services,
+    download: Download,
 ) -> Templates:
-    templates = Templates(shell.core.state, router, shell, services)
+    templates = Templates(shell.core.state, router, shell, services, download)
     stack.push_async_callback(templates.close)
     return templates
 

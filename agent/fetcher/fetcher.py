@@ -38,6 +38,7 @@ from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1.transfer_pb2 import GetUploadRequest
+from mesos_py.v1.types_pb2 import CommandInfo
 
 log = logs.get("agent.fetcher")
 
@@ -144,7 +145,7 @@ class Fetcher:
         try:
             user = await asyncio.to_thread(find_user, spec.user)
             with self._open_destination(spec, user, turns) as destination:
-                await self._fetch_or_refuse(spec, user, destination)
+                await self._fetch_or_refuse(spec.command, user, destination)
             outcome = "fetched"
         except asyncio.CancelledError:
             outcome = "stopped"
@@ -156,6 +157,24 @@ class Fetcher:
         finally:
             self._outcomes.labels(outcome).inc()
 
+    async def prefetch(
+        self,
+        container_id: str,
+        command: CommandInfo,
+        find_user: Callable[[str], User],
+        requester: Requester,
+    ) -> None:
+        """Download a command's URIs without a sandbox. Raises MesosPyError or OSError.
+
+        A URI that the cache may not keep is discarded, and so is only checked.
+        """
+        user = await asyncio.to_thread(find_user, requester.tenant)
+        name = effective_user(requester.tenant)
+        turns = Turns(replace(requester, tenant=name), self._limits.timeout_s)
+        with sandbox.closing(os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)) as null:
+            destination = _Destination(None, null, container_id, name, turns)
+            await self._fetch_or_refuse(command, user, destination)
+
     @contextlib.contextmanager
     def _open_destination(
         self, spec: ContainerSpec, user: User, turns: Turns
@@ -166,13 +185,13 @@ class Fetcher:
             directory = stack.enter_context(sandbox.closing(made))
             opened = sandbox.open_output(directory, sandbox.STDERR, user.uid, user.gid)
             stderr = stack.enter_context(sandbox.closing(opened))
-            yield _Destination(directory, stderr, spec, turns)
+            yield _Destination(directory, stderr, spec.container_id, spec.user, turns)
 
     async def _fetch_or_refuse(
-        self, spec: ContainerSpec, user: User, destination: _Destination
+        self, command: CommandInfo, user: User, destination: _Destination
     ) -> None:
         try:
-            await self._fetch_all(spec, user, destination)
+            await self._fetch_all(command, user, destination)
         except OutOfTime:
             reason = f"timed out after {duration_text(self._limits.timeout_s)}"
             raise self._refusal(destination, destination.turns.shown, reason) from None
@@ -190,11 +209,11 @@ class Fetcher:
             destination.make_stdout()
         return Refused(text, uri=uri, why=reason)
 
-    async def _fetch_all(self, spec: ContainerSpec, user: User, destination: _Destination) -> None:
+    async def _fetch_all(self, command: CommandInfo, user: User, destination: _Destination) -> None:
         home = self._limits.frameworks_home
-        items = [parse_item(uri, home) for uri in spec.command.uris]
+        items = [parse_item(uri, home) for uri in command.uris]
         with contextlib.ExitStack() as stack:
-            for item, uri in zip(items, spec.command.uris, strict=True):
+            for item, uri in zip(items, command.uris, strict=True):
                 if item.get("upload"):
                     item["source"] = await self._open_upload(stack, item, destination)
                 elif uri.cache and self.cache.capacity_bytes:
@@ -204,6 +223,11 @@ class Fetcher:
                         stack.callback(lease.release)
             job = _job(items, user, self._limits.max_bytes)
             job["sandbox"] = destination.directory
+            if destination.directory is None:
+                job["items"] = [each for each in items if each["source"] is None]
+                job["sink"] = destination.stderr
+                if not job["items"]:
+                    return
             try:
                 await self._run_job(job, user, destination, None)
             except FetchFailed as failure:
@@ -338,21 +362,28 @@ class Fetcher:
 
 
 class _Destination:
-    """The sandbox being fetched into, with its stderr for progress messages."""
+    """The sandbox being fetched into, with its stderr for progress messages.
 
-    def __init__(self, directory: int, stderr: int, spec: ContainerSpec, turns: Turns) -> None:
+    A prefetch has no `directory`, and its `stderr` is /dev/null.
+    """
+
+    def __init__(
+        self, directory: int | None, stderr: int, container_id: str, user: str, turns: Turns
+    ) -> None:
         self.turns = turns
         self.directory = directory
-        self.container_id = spec.container_id
-        self.user = effective_user(spec.user)
-        self._stderr = stderr
+        self.container_id = container_id
+        self.user = effective_user(user)
+        self.stderr = stderr
 
     def report(self, text: str) -> None:
         with contextlib.suppress(OSError):  # a full disk must not mask the original error
-            os.write(self._stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
+            os.write(self.stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
 
     def make_stdout(self) -> None:
-        found = os.fstat(self._stderr)
+        if self.directory is None:
+            return
+        found = os.fstat(self.stderr)
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
 
 

@@ -1,28 +1,29 @@
-"""Render a task's templates before its launch, and again when its scheduler sends endpoints."""
+"""Render a task's templates before its launch, and again at the request of its scheduler."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Coroutine, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
 from agent.containers.events import ContainerEvents
 from agent.containers.posix.containers import STOPPED
 from agent.core.state.agent_state import AgentState
-from agent.core.state.effects import ContainerSpec, ExecutorKey, RefreshTemplates
+from agent.core.state.effects import ContainerSpec, ExecutorKey, PrepareSuccessor, RefreshTemplates
 from agent.core.state.records import Task
 from agent.core.tasks import templates
 from agent.os_level.signalling.targets import Target, notify_if_handled
 from agent.services.manager import Services
 from agent.templates.batches import Batches
-from agent.templates.outputs import Outputs
+from agent.templates.outputs import Outputs, content_of
 from agent.templates.workers import Rendered, Workers
 from mesos_py.errors import MesosPyError
 from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
+from mesos_py.model.successors import Prepare
 from mesos_py.model.templates import EXECUTOR_ID, Refresh, Result, encode
 from mesos_py.telemetry import logs
 
@@ -33,6 +34,9 @@ log = logs.get("agent.templates")
 _SIGNAL_PAUSES_S: Final = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 _REPORT_AFTER_S: Final = 0.05
 _WORKER_LINGER_S: Final = 60.0
+
+# Gets the files and images of a task that is not launched yet.
+Download: TypeAlias = Callable[[Task], Awaitable[None]]
 
 
 class Events(ContainerEvents, Protocol):
@@ -64,11 +68,19 @@ class Templates:
     """Renders and refreshes the templates of an agent's tasks. Must be used on the event loop."""
 
     def __init__(
-        self, state: AgentState, containers: Containers, events: Events, services: Services
+        self,
+        state: AgentState,
+        containers: Containers,
+        events: Events,
+        services: Services,
+        download: Download,
     ) -> None:
         """Create the manager, and track the templates of the recovered tasks in `state`."""
         self._s, self._containers, self._events = state, containers, events
         self._services = services
+        self._download = download
+        # The token and the work of the latest `Prepare` request, by the running task's container.
+        self._preparing: dict[str, tuple[str, asyncio.Task[None]]] = {}
         self._workers, self._batches = Workers(), Batches()
         self._instances: dict[str, _Instance] = {}
         # The running asyncio tasks, each with the Unix user that it works for.
@@ -96,9 +108,24 @@ class Templates:
             instance.is_refreshing = True
             self._spawn(self._refresh(instance), instance.task.user)
 
+    def prepare(self, effect: PrepareSuccessor) -> None:
+        """Prepare a running task's successor, and report the result to its scheduler."""
+        container_id, request = effect.container_id, effect.request
+        if earlier := self._preparing.get(container_id):
+            token, work = earlier
+            if token == request.token and not work.done():
+                return
+            work.cancel()
+        executor = self._s.containers.get(container_id)
+        for task in executor.tasks.values() if executor else ():
+            work = self._spawn(self._prepare(replace(task, info=request.task), request), task.user)
+            self._preparing[container_id] = request.token, work
+
     def forget(self, container_id: str) -> None:
         """Forget a container that has ended."""
-        if self._instances.pop(container_id, None) is not None and self._sweep is None:
+        if preparing := self._preparing.pop(container_id, None):
+            preparing[1].cancel()
+        if (self._instances.pop(container_id, None) or preparing) and self._sweep is None:
             self._sweep = self._spawn(self._end_unused_workers())
 
     async def close(self) -> None:
@@ -142,6 +169,19 @@ class Templates:
             self._events.container_waiting(spec.container_id, "")
             self._containers.launch(spec)
         self._events.flush_container_events()
+
+    async def _prepare(self, task: Task, request: Prepare) -> None:
+        given, problem = task.info.templates, ""
+        try:
+            templates.validate(task.info)
+            results = await self._render(task, given.endpoints) if given.templates else []
+            for template, result in zip(given.templates, results, strict=True):
+                content_of(template, result)
+            if request.downloads:
+                await self._download(task)
+        except (MesosPyError, OSError) as error:
+            problem = str(error)
+        self._report(task, Result(request.token, problem=problem))
 
     async def _refresh(self, instance: _Instance) -> None:
         task, outputs = instance.task, instance.outputs

@@ -64,7 +64,7 @@ class Outputs:
         if spec.container is not None:
             container.CopyFrom(spec.container)
         for template, result in zip(self._templates, results, strict=True):
-            data = _content(template, result)
+            data = content_of(template, result)
             self._known.append(_digest(data))
             if template.path:
                 container.volumes.append(secret_volume(template.path, data))
@@ -94,7 +94,7 @@ class Outputs:
             if template.variable and template.on_change == NONE:
                 continue
             try:
-                data = _content(template, result)
+                data = content_of(template, result)
             except Refused as error:
                 problem = problem or f"{error.message}; the last rendering stays"
                 continue
@@ -147,7 +147,8 @@ def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
-def _content(template: pb.TaskTemplates.Template, result: Rendered) -> bytes:
+def content_of(template: pb.TaskTemplates.Template, result: Rendered) -> bytes:
+    """Return the bytes of a template's file or variable. Raises Refused."""
     if result.error:
         raise Refused(f"{_name(template)}: {result.error}")
     data = result.output.encode(errors="surrogateescape")

@@ -18,6 +18,7 @@ TASK_FEATURES: Final = (
     "terminal",
     "venv",
     "outputs",
+    "successors",
 )
 
 

@@ -53,7 +53,7 @@ def encode(message: Refresh | Mapping[str, Result]) -> bytes:
 
 def decode_refresh(data: bytes) -> Refresh:
     """Decode a scheduler's message. Raises InvalidValue."""
-    match _parse(data):
+    match parse_json(data):
         case [str(token), task_ids, str(endpoints)] if (
             len(token + endpoints) <= 2 * MAX_ENDPOINT_BYTES
         ):
@@ -66,7 +66,7 @@ def decode_refresh(data: bytes) -> Refresh:
 def decode_results(data: bytes) -> dict[str, Result]:
     """Decode an agent's message. Raises InvalidValue."""
     results = {}
-    for task_id, given in fields.table("data", _parse(data)).items():
+    for task_id, given in fields.table("data", parse_json(data)).items():
         match given:
             case [str(token), bool(outdated), problem]:
                 results[task_id] = Result(token, outdated, fields.text("problem", problem))
@@ -86,6 +86,7 @@ def parse_on_change(field: str, value: object) -> str:
         raise InvalidValue(field, value, reason) from None
 
 
-def _parse(data: bytes) -> Any:
+def parse_json(data: bytes) -> Any:
+    """Parse the JSON of a message. Raises InvalidValue."""
     text = data.decode(errors="replace")
     return textfiles.parse_strict_json("data", text, source=f"{len(data)} bytes")

@@ -92,6 +92,7 @@ class DockerLauncher:
         self._events = events
         self._engine = Engine(settings)
         self._starter = ContainerStarter(self._engine, settings, work_dir, endpoint, fetcher)
+        self.images = self._starter.images
         self._remover = ContainerRemover(self._engine)
         self._control = ContainerControl(self._engine, settings, self._spawn, signals)
         self.stdin = Attachments(self._engine, work_dir)

@@ -72,7 +72,7 @@ class ContainerStarter:
         self._users = Users(switch=settings.switch_user)
         self._volumes = VolumeStore(work_dir)
         self._fetcher = fetcher
-        self._images = ImagePuller(engine, settings)
+        self.images = ImagePuller(engine, settings)
         self._provisioner = UserProvisioner(engine, work_dir)
         self.socket_dir = Path(work_dir, "docker", "socket")
 
@@ -97,7 +97,7 @@ class ContainerStarter:
         request = translate.create_request(spec, host, self._settings, self._engine.dockerd)
         assert spec.container is not None
         request.image, container.image_digest = await unless_killed(
-            container, self._images.ensure(spec.container, requester)
+            container, self.images.ensure(spec.container, requester)
         )
         await unless_killed(container, self._provisioner.apply(request, spec, user))
         # Resources may have changed during the pull.

@@ -10,6 +10,7 @@ from typing import TypeAlias
 from agent.core.state.device_edits import NO_EDITS, Edits
 from agent.core.state.volume_mounts import VolumeMount, without_volumes
 from mesos_py.model.check_specs import Probe
+from mesos_py.model.successors import Prepare
 from mesos_py.model.templates import Refresh
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, executor_pb2
@@ -148,6 +149,14 @@ class SignalContainer:
 
 
 @dataclass(slots=True)
+class PrepareSuccessor:
+    """Effect that prepares a running task's successor, and sends the result to its scheduler."""
+
+    container_id: str
+    request: Prepare
+
+
+@dataclass(slots=True)
 class RefreshTemplates:
     """Effect that re-renders a running task's templates, and sends the result to its scheduler."""
 
@@ -241,6 +250,7 @@ Effect: TypeAlias = (
     | LaunchContainer
     | KillContainer
     | SignalContainer
+    | PrepareSuccessor
     | RefreshTemplates
     | ForgetContainer
     | UpdateContainer

@@ -13,6 +13,7 @@ from agent.core.state.volume_mounts import mounts_in, without_volumes
 from agent.core.tasks import check_schedule, completion_deadline, templates
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
+from mesos_py.model import successors
 from mesos_py.model.stopping import grace_of
 from mesos_py.model.task_states import TERMINAL, is_terminal
 from mesos_py.model.templates import EXECUTOR_ID as TEMPLATES_EXECUTOR_ID
@@ -355,6 +356,9 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
     """Forward a framework message to the executor, or drop it if that is not connected."""
     executor = s.executors.get(key)
+    if executor is None and key[1] == successors.EXECUTOR_ID:
+        templates.on_successor(s, key[0], data)
+        return
     if executor is None and key[1] == TEMPLATES_EXECUTOR_ID:
         templates.on_refresh(s, key[0], data)
         return

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.agent_state import AgentState
-from agent.core.state.effects import RefreshTemplates
+from agent.core.state.effects import PrepareSuccessor, RefreshTemplates
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import environment
 from agent.core.tasks.images import SANDBOX
 from mesos_py.errors import InvalidValue
-from mesos_py.model import templates
+from mesos_py.model import successors, templates
 from mesos_py.model.images import has_image
 from mesos_py.v1 import types_pb2 as pb
 
@@ -67,14 +69,38 @@ def on_refresh(s: AgentState, framework_id: str, data: bytes) -> None:
     except InvalidValue:
         s.drop("invalid template refresh", framework=framework_id)
         return
-    for task_id in refresh.task_ids:
-        task = s.tasks.get((framework_id, task_id))
-        if task is None or task.executor.pid is None or task_of(task.executor) is None:
+    for task in _running(s, framework_id, refresh.task_ids):
+        if task_of(task.executor) is not None:
+            s.effects.append(RefreshTemplates(task.executor.container_id, refresh))
+
+
+def on_successor(s: AgentState, framework_id: str, data: bytes) -> None:
+    """Prepare a running task's successor, or give running tasks edited templates."""
+    try:
+        message = successors.decode(data)
+    except InvalidValue:
+        s.drop("invalid successor", framework=framework_id)
+        return
+    if isinstance(message, successors.Prepare):
+        for task in _running(s, framework_id, [message.task.task_id.value]):
+            # The master has authorized only the running task's user.
+            message.task.command.user = task.info.command.user
+            s.effects.append(PrepareSuccessor(task.executor.container_id, message))
+        return
+    for task in _running(s, framework_id, message.refresh.task_ids):
+        if len(listed := task.info.templates.templates) == len(message.texts):
+            for template, text in zip(listed, message.texts, strict=True):
+                template.text = text
+            s.journal.task(task)
+            s.effects.append(RefreshTemplates(task.executor.container_id, message.refresh))
+
+
+def _running(s: AgentState, framework_id: str, task_ids: Iterable[str]) -> Iterator[Task]:
+    for task in filter(None, (s.tasks.get((framework_id, each)) for each in task_ids)):
+        executor = task.executor
+        if executor.pid is None or executor.custom or not executor.tasks:
             continue
         # Another user may have reused the framework ID, and must not change the templates of the
         # earlier user's tasks.
-        if (
-            task.executor.framework is s.frameworks.get(framework_id)
-            and not task.executor.abandoned
-        ):
-            s.effects.append(RefreshTemplates(task.executor.container_id, refresh))
+        if executor.framework is s.frameworks.get(framework_id) and not executor.abandoned:
+            yield task

@@ -6,6 +6,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework
 from mesos_py.base.clock import Now
 from mesos_py.errors import Forbidden, NotFound
+from mesos_py.model import successors
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -26,6 +27,11 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
             # Require RUN_TASKS, because a message could make the executor run any code as its Unix
             # user.
             framework.caller.require(Action.RUN_TASKS, framework.user_of(executor))
+        elif call.executor_id.value == successors.EXECUTOR_ID:
+            # These messages download files as a task's user, and rewrite the task's templates.
+            own = (framework.find(t) for f, t in agent.tasks if f == framework.framework_id)
+            for user in {framework.user_of(task) for task in own if task}:
+                framework.caller.require(Action.RUN_TASKS, user)
         elif c.lingers(agent.agent_id, framework.framework_id, "executor", call.executor_id.value):
             # The executor belongs to a removed framework that had this ID.
             raise NotFound("executor", call.executor_id.value, f"not on agent {agent.agent_id!r}")
