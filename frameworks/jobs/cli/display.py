@@ -346,6 +346,9 @@ def show_applied(change: Json, *, dry_run: bool) -> None:
         _show_diff([each for each in change["diff"] if "files" in each])
     if count := change["restarts"]:
         echo(f"{counted(count, 'instance')} {'would' if dry_run else 'will'} restart")
+    if count := change.get("reloads"):
+        verb = "would" if dry_run else "will"
+        echo(f"{counted(count, 'instance')} {verb} reload templates without a restart")
     if count := change.get("unplaced"):
         verb = "would queue" if change["type"] == "batch" else "would not fit in what is free now"
         echo(f"{counted(count, 'instance')} {verb}: {change['unplaced_reason']}")

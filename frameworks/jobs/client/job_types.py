@@ -28,6 +28,7 @@ class Change:
     restarts: int = 0
     unplaced: int = 0
     unplaced_reason: str | None = None
+    reloads: int = 0
 
 
 @dataclass

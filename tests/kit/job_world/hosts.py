@@ -10,6 +10,7 @@ from agent.core.state import effects
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Exit, Progress
+from agent.core.tasks.environment import command_variables
 from agent.templates.rendering import render_all
 from mesos_py.base.consumption import Consumption
 from mesos_py.model import templates
@@ -62,11 +63,12 @@ class Process:
         self.rendered = [output for output, _ in self.render(self.info.templates.endpoints)]
         self.refreshes = 0
 
-    def render(self, endpoints):
-        given = self.info.templates
+    def render(self, endpoints, successor=None):
+        given = (successor or self.info).templates
+        env = command_variables(successor.command) if successor else self.env
         values = {
             "constants": given.constants,
-            "env": self.env,
+            "env": env,
             "secrets": {},
             "endpoints": endpoints,
             "forwarding": given.uses_addresses and self.host.cluster.forwarding,
@@ -274,6 +276,9 @@ class Host:
                 self._signal(self._processes[container_id], signal)
             case effects.RefreshTemplates(container_id, refresh):
                 self._later(0, self._refresh, self._processes[container_id], refresh)
+            case effects.PrepareSuccessor(container_id, request):
+                delay_s = self.pull_s if request.downloads else 0
+                self._later(delay_s, self._prepare, self._processes[container_id], request)
             case effects.StartProbe(container_id) if container_id in self._processes:
                 self._later(0, self._probe, self._processes[container_id], effect)
 
@@ -309,9 +314,19 @@ class Host:
             delay_s = process.program.stop_s if signal == effects.Signal.TERM else 0
             self._later(delay_s, self.end, process, int(signal))
 
+    def _prepare(self, process, request):
+        task = request.task
+        errors = [error for _, error in process.render(task.templates.endpoints, task) if error]
+        if self.cluster.missing_uris & {each.value for each in task.command.uris}:
+            errors.append("failed to fetch")
+        self._answer(process, templates.Result(request.token, problem="".join(errors[:1])))
+
     def _refresh(self, process, refresh):
+        self._answer(process, process.refresh(refresh))
+
+    def _answer(self, process, result):
         key = process.spec.framework_id, templates.EXECUTOR_ID
-        data = templates.encode({process.task_id: process.refresh(refresh)})
+        data = templates.encode({process.task_id: result})
         self._input(lambda _: self._core.on_executor_message(key, data))
 
     def _probe(self, process, probe):

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
-from frameworks.jobs.core.control import attempts, evictions, rights
+from frameworks.jobs.core.control import attempts, evictions, rights, successors
 from frameworks.jobs.core.spec.job import SERVICE
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Wait, Want
 from frameworks.jobs.core.state.room import Room, down_s, drain_deadline_s
@@ -71,7 +71,7 @@ class Rollout:
         limit = self._policy.surge + len({a.index for a in self._live if a.revision == canary})
         for index in self._indices:
             if index not in groups:
-                self._want(version, self._slot(index), limit)
+                self._want(version, self._prepared_slot(index, version), limit)
         outdated = replace and any(g[0].revision != version.revision for g in groups.values())
         outdated |= any(each.outdated for each in self._live)
         if not (outdated or job.vacating or any(len(group) > 1 for group in groups.values())):
@@ -164,17 +164,35 @@ class Rollout:
         spare = self._available(version) - self._min_available
         is_futile = bool(old) and spare > 0 and not self._fits_an_idle_agent(version)
         for each in sorted(old, key=lambda each: (each.ready, self._down_s(each), each.index)):
-            if each.ready and is_futile:
+            stays = self._down_s(each) > -math.inf
+            if stays and successors.can_reload(self._job, each, version, self._room):
+                # A reload takes no instance out of service, so one is allowed at a time even if
+                # `unavailable` is 0.
+                if spare + (not self._policy.unavailable) <= 0:
+                    self._wait(each.index, "reloads its templates once more instances are stable")
+                    continue
+                spare -= 1
+                if self._prepare(each, version):
+                    successors.reload(self._s, self._job, each, version)
+            elif each.ready and is_futile:
                 self._wait(each.index, NO_AGENT)
             elif not each.ready or spare > 0:
                 spare -= each.ready
-                self._stop(each, version)
+                if not each.ready or self._prepare(each, version):
+                    self._stop(each, version)
             elif self._extra < limit or each in self._late:
                 self._want(version, self._slot(each.index), limit)
             elif not limit:
                 self._wait(
                     each.index, "is updated once more instances are ready (update.unavailable)"
                 )
+
+    def _prepare(self, attempt: Attempt, version: Version) -> bool:
+        """Have an instance's agent prepare `version`, and return whether that is done."""
+        assert self._room is not None
+        if reason := successors.prepare(self._s, self._job, attempt, version, self._room):
+            self._wait(attempt.index, reason)
+        return not reason
 
     def _fits_an_idle_agent(self, version: Version) -> bool:
         room, task = self._room, version.spec.task
@@ -251,6 +269,18 @@ class Rollout:
 
     def _slot(self, index: int) -> Slot:
         return Slot(index, self._indices[index])
+
+    def _prepared_slot(self, index: int, version: Version) -> Slot:
+        """Tie an instance to the agent that has prepared it, while its place there is reserved."""
+        s, framework = self._s, self._s.find_framework(version)
+        place = framework.vacancies.get((self._job, index)) if framework else None
+        if place and place.is_prepared and s.now_s < place.until_s and is_movable(self._job):
+            room = s.watch(version, self._job)
+            agent = room.view.agents.get(place.agent_id) if room else None
+            if agent is not None and not agent.inactive and agent.unavailability is None:
+                s.wake(self._job, place.until_s)
+                return Slot(index, place.agent_id)
+        return self._slot(index)
 
     def _is_drained(self, attempt: Attempt) -> bool:
         if self._room is None or self._job.type != SERVICE:

@@ -90,6 +90,8 @@ def _credit_readiness(s: State, job: Job) -> None:
     for attempt in job.attempts.values():
         if (attempt.proven and not attempt.failures) or not (attempt.ready and attempt.confirmed):
             continue
+        if attempt.is_reloading:
+            continue
         due_s = attempt.ready_since_s + (RESET_BACKOFF_S if attempt.proven else stable_s)
         if s.now_s < due_s:
             s.wake(job, due_s)
@@ -140,8 +142,5 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if is_worker and update.promoted and status.state == TASK_FINISHED:
         update.finished.add(attempt.index)
     elif update.active:
-        update.failures += 1
-        # During a rollback, keep the original failure's message unless the rollback fails too.
-        if update.state != "rolling_back" or update.failures >= job.spec.update.failures:
-            update.message = attempt.message
+        update.count_failure(attempt.message, job.spec.update.failures)
         s.save(job, update)

@@ -24,5 +24,6 @@ def keep_place(s: State, job: Job, attempt: Attempt) -> None:
     restarts = retry is not None and 0 < retry.delay_s < KEEP_S
     updates = bool(attempt.stopping) and job.update is not None and job.update.active
     if restarts or updates or attempt.outdated:
-        vacancy = Vacancy(attempt.agent_id, s.now_s + KEEP_S)
+        is_prepared = attempt.preparation is not None and attempt.preparation.is_done
+        vacancy = Vacancy(attempt.agent_id, s.now_s + KEEP_S, is_prepared)
         s.frameworks[attempt.framework_id].vacancies[job, attempt.index] = vacancy

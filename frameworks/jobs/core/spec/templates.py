@@ -42,6 +42,14 @@ class Template(NamedTuple):
         """Whether the template is rendered only at launch, and never updated for a running task."""
         return bool(self.variable) and self.on_change == NONE
 
+    @property
+    def fixed_part(self) -> Template:
+        """The part of the template that only a restart can change."""
+        if self.on_change in (RESTART, NONE):
+            return self
+        # A leading "#!" decides the file's mode, which is set at the launch.
+        return self._replace(text="#!" * self.text.startswith("#!"))
+
 
 def parse_templates(job: Mapping[str, Any], variables: Collection[str]) -> tuple[Template, ...]:
     """Parse a job's `templates`. `variables` names the environment variables already in use."""

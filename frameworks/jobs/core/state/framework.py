@@ -46,6 +46,8 @@ class Vacancy(NamedTuple):
 
     agent_id: str
     until_s: float
+    # Whether the agent has already downloaded what the replacement needs.
+    is_prepared: bool = False
 
 
 @dataclass(eq=False)

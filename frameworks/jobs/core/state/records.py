@@ -151,8 +151,12 @@ class Version:
 
     def runs_like(self, other: Version) -> bool:
         """Return whether the two versions run identical tasks."""
+        return self.spec.task == other.spec.task and self.has_credentials_of(other)
+
+    def has_credentials_of(self, other: Version) -> bool:
+        """Return whether the two versions have the same account and secrets."""
         return (
-            (self.spec.task, self.account) == (other.spec.task, other.account)
+            self.account == other.account
             and self.secret_env == other.secret_env
             and self.secret_files == other.secret_files
             and self.registry_config == other.registry_config
@@ -183,6 +187,24 @@ class Rendering:
     # When to resend the endpoints, and the current backoff delay.
     due_s: float = -math.inf
     pause_s: float = 0.0
+
+
+@dataclass(slots=True)
+class Preparation:
+    """The progress of a request that a running task's agent prepare the task's successor."""
+
+    token: str
+    update: Update | None
+    problem: str = ""
+    is_done: bool = False
+    # When to resend the request, and the current backoff delay.
+    due_s: float = -math.inf
+    pause_s: float = 0.0
+
+    @staticmethod
+    def token_for(version: Version) -> str:
+        """Return a token that survives a failover, so that the agent continues its downloads."""
+        return f"revision {version.revision}"
 
 
 class Drain(NamedTuple):
@@ -240,6 +262,9 @@ class Attempt:
     note_cause: str = field(default="", metadata={"format": 6})
     # The time limit that replaces the job's `timeout` after an extension, or 0.
     extended_s: float = field(default=0.0, metadata={"format": 8})
+    # Whether the task has moved to its revision in place, and may still lack the edited templates.
+    is_reloading: bool = field(default=False, metadata={"format": 13})
+    preparation: Preparation | None = field(default=None, init=False)
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
     # Whether the task is a lost member of a gang that could not run again without its agent.
@@ -456,6 +481,13 @@ class Update:
     def active(self) -> bool:
         """Whether the update has no outcome yet."""
         return self.state in ACTIVE_UPDATES
+
+    def count_failure(self, message: str, limit: int) -> None:
+        """Count a failure of the new version, of which `limit` fail the update."""
+        self.failures += 1
+        # During a rollback, keep the original failure's message unless the rollback fails too.
+        if self.state != "rolling_back" or self.failures >= limit:
+            self.message = message
 
 
 class Slot(NamedTuple):
