@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from frameworks.jobs.core.control import dependencies, rollbacks, versions
 from frameworks.jobs.core.control.rollout import NO_AGENT
+from frameworks.jobs.core.control.successors import PREPARING
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Job, Update
 from frameworks.jobs.core.state.state import State
@@ -107,6 +108,8 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
         cause = job.pace.limit or "an instance found no room"
     if any(each.reason == NO_AGENT for each in job.waits):
         cause = NO_AGENT
+    if wait := next((each for each in job.waits if each.reason.startswith(PREPARING)), None):
+        cause = f"instance {wait.indices[0][0]} {wait.reason}"
     cause = job.current.denial or inputs.obstacle(s, job, job.current) or cause
     _fail(s, job, f"no progress for {duration_text(deadline_s)}: {progress}; {cause}")
 
