@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from frameworks.jobs.core.api.changes import supersedes_runs
+from frameworks.jobs.core.control import successors
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer, release
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
@@ -25,17 +26,29 @@ class Unplaced(NamedTuple):
     lacks_cpus: bool = False
 
 
-def replaced(job: Job, version: Version) -> list[Attempt]:
+def reloaded(s: State, job: Job, version: Version) -> set[Attempt]:
+    """Return the attempts that would reach a version by reloading templates."""
+    framework = s.find_framework(version)
+    room = framework.room if framework else None
+    # Canaries are new tasks, and they replace the first instances.
+    is_known = job.stable is None or job.stable.revision == version.revision
+    canaries = 0 if is_known else version.spec.update.canary
+    others = (a for a in job.attempts.values() if a.index >= canaries and not a.run)
+    return {each for each in others if successors.can_reload(job, each, version, room)}
+
+
+def replaced(s: State, job: Job, version: Version) -> list[Attempt]:
     """Return the attempts that applying a version would replace."""
     live = [each for each in job.attempts.values() if not each.stopping]
     if job.type == BATCH:
         runs = job.active_runs
         ending = {r.number for r in runs if supersedes_runs(job.versions[r.version], version)}
         return [each for each in live if each.run in ending]
-    return [each for each in live if each.revision != version.revision]
+    kept = reloaded(s, job, version)
+    return [each for each in live if each.revision != version.revision and each not in kept]
 
 
-def restarts(job: Job, version: Version) -> int:
+def restarts(s: State, job: Job, version: Version) -> int:
     """Count the instances that the version would restart.
 
     Return 0 if an earlier update is already rolling out the same revision.
@@ -44,7 +57,7 @@ def restarts(job: Job, version: Version) -> int:
     is_replacing = update is not None and update.state not in ("halted", "cancelled")
     if is_replacing and version.revision == job.current.revision:
         return 0
-    old = {(each.run, each.index) for each in replaced(job, version)}
+    old = {(each.run, each.index) for each in replaced(s, job, version)}
     return sum(job.type == SYSTEM or index < version.spec.instances for _, index in old)
 
 
@@ -75,7 +88,7 @@ def unplaced(s: State, job: Job, version: Version) -> Unplaced:
         if problem := s.framework_for(version).problem:
             return Unplaced(spec.instances, problem)
         raise Unavailable("the state of the agents is being loaded; try again")
-    ended = set(job.attempts.values() if job.type == BATCH else replaced(job, version))
+    ended = set(job.attempts.values() if job.type == BATCH else replaced(s, job, version))
     room = Room(watched.view, version.role, (), watched)
     for attempt in ended:
         release(room, job, attempt)

@@ -194,8 +194,10 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     details = {
         "created": existing is None,
         "diff": definitions.diff(job.current if existing else None, version) if is_new else [],
-        "restarts": dry_run.restarts(job, version),
+        "restarts": dry_run.restarts(s, job, version),
     }
+    if is_new and (reloaded := dry_run.reloaded(s, job, version)):
+        details["reloads"] = sum(job.type == SYSTEM or a.index < spec.instances for a in reloaded)
     if is_dry:
         unplaced = dry_run.unplaced(s, job, version)
         warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
