@@ -81,7 +81,7 @@ def prepare(s: State, job: Job, attempt: Attempt, version: Version, room: Room) 
         info = tasks.template_for(job, want)
         # Dynamic ports are chosen at the launch, so the trial uses placeholders.
         ports = [port.host or n for n, port in enumerate(task.ports, DEFAULT_PORTS[0][0])]
-        size = task.size + Resources.of(ports=[(port, port) for port in set(ports)])
+        size = task.size + Resources.of(ports=[(port, port) for port in set(ports)] or None)
         tasks.fill_in(info, version, None, replace(attempt, ports=ports), size)
         message = successors.Prepare(token, info, not can_reload(job, attempt, version, room))
         refreshes.tell(s, attempt.framework_id, attempt.agent_id, message)
