@@ -52,8 +52,8 @@ class SecretStore:
         with os.fdopen(os.open(path, _NEW, _FILE_MODE), "wb") as file:
             file.write(secret.data)
             os.fchown(file.fileno(), uid, gid)
-            if secret.readable_by_all:
-                os.fchmod(file.fileno(), 0o444)
+            mode = 0o555 if secret.data.startswith(b"#!") else 0o444
+            os.fchmod(file.fileno(), mode if secret.readable_by_all else mode & 0o700)
         return path
 
     def link(self, owner: Sequence[str], secrets: Sequence[SecretFile], into: SandboxDir) -> None:
