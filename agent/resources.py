@@ -14,6 +14,7 @@ from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.host.capacity import Capacity
 from mesos_py.http import jsonpb
 from mesos_py.resources import Resources, agent_flag, ranges
+from mesos_py.resources.dynamic_ports import DEFAULT_PORTS
 from mesos_py.resources.ranges import Ranges
 from mesos_py.resources.reservation_keys import key_from, plain_name, role_of, stack_of
 from mesos_py.resources.vector import MILLI, checked_ranges
@@ -23,8 +24,6 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent")
 
 MB: Final = 1024 * 1024
-# Outside the kernel's default ephemeral range, 32768-60999.
-DEFAULT_PORTS: Final = ((31000, 32000),)
 MAX_TEXT: Final = 100_000
 
 

@@ -45,6 +45,7 @@ from mesos_py.model.task_states import (
     TASK_RUNNING,
 )
 from mesos_py.pools.core.demand import DemandReporter
+from mesos_py.resources import dynamic_ports
 from mesos_py.resources.usable import usable
 from mesos_py.scheduler.outcomes import code_of, is_framework_removed, is_unhealthy
 from mesos_py.telemetry import logs
@@ -518,6 +519,7 @@ class Wrapper:
 def _ports(resources: Resources) -> list[int]:
     """Return the first `_MAX_PORT_CANDIDATES` port numbers in `resources`."""
     numbers = itertools.chain.from_iterable(
-        range(low, high + 1) for low, high in resources.ranges.get("ports", ())
+        range(low, high + 1)
+        for low, high in dynamic_ports.preferred(resources.ranges.get("ports", ()))
     )
     return list(itertools.islice(numbers, _MAX_PORT_CANDIDATES))

@@ -13,8 +13,8 @@ from typing import Final, Literal
 
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InsufficientResources, InvalidResources
+from mesos_py.resources import dynamic_ports, reservation_keys
 from mesos_py.resources import ranges as rng
-from mesos_py.resources import reservation_keys
 from mesos_py.resources.parser import parsed
 from mesos_py.resources.ranges import Ranges
 from mesos_py.resources.scalars import (
@@ -341,7 +341,7 @@ class Resources:
         """Return the lowest `how_many` values of the range resource `name`, such as "ports".
 
         The values are not removed; subtract them before picking again. Raises InsufficientResources
-        if there are too few.
+        if there are too few. Ports below 1024 are picked only if the others do not suffice.
         """
         spans = self.ranges.get(name, ())
         if rng.count(spans) < how_many:
@@ -351,7 +351,9 @@ class Resources:
                 wanted=how_many,
                 available=rng.count(spans),
             )
-        numbers = rng.numbers(spans)
+        numbers = rng.numbers(
+            dynamic_ports.preferred(spans, how_many) if name == "ports" else spans
+        )
         return tuple(next(numbers) for _ in range(how_many))
 
     # ---- Arithmetic -----------------------------------------------------

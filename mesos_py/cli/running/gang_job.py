@@ -14,7 +14,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.running.job import Heard, Instance, Job, OfferCapacity, Spec, Stage
 from mesos_py.model.task_states import TASK_KILLED, is_preempted
 from mesos_py.model.task_units import UnitLabels
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, dynamic_ports
 from mesos_py.resources.usable import usable
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.gangs import GangLayout
@@ -98,7 +98,7 @@ class GangJob(Job):
     def _add_leader_port(self, task: TaskInfo, capacity: OfferCapacity) -> None:
         # Members of an earlier attempt may still run on unreachable agents. Choose the least
         # recently used port, so that they do not connect to the new leader.
-        spans = usable(capacity.remaining).ranges["ports"]
+        spans = dynamic_ports.preferred(usable(capacity.remaining).ranges["ports"])
         free = (port for low, high in spans for port in range(low, high + 1))
         port = self._attempt.leader_port = min(free, key=lambda p: self._used_ports.get(p, -1))
         resources = Resources.from_proto("resources", task.resources)

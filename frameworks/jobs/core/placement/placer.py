@@ -20,7 +20,7 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
 from mesos_py.model.packing import joins_long_tasks
-from mesos_py.resources import Resources, ranges
+from mesos_py.resources import Resources, dynamic_ports, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.resources.vector import total as sum_of
@@ -346,6 +346,7 @@ class Placer:
         service.
         """
         spans = ranges.difference(free.ranges["ports"], self._fixed)
+        spans = dynamic_ports.preferred(spans, max(1, self._dynamic))
         # Avoid the fixed ports of all jobs, because such a job may be about to start or restart.
         unnamed = ranges.difference(spans, self._s.fixed_ports())
         spans = unnamed if ranges.count(unnamed) >= max(1, self._dynamic) else spans
