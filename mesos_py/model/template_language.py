@@ -18,6 +18,18 @@ MAX_BRACKETS: Final = 20
 MAX_DEPTH: Final = 60
 _LOOKUPS: Final = ("endpoint", "endpoints")
 _VALUES: Final = ("job", "index", "host", "ports", "env", "secrets")
+_ENDPOINT_FIELDS: Final = ("address", "host", "port", "index", "ports")
+_GUARDS: Final = ("default", "d", "defined", "undefined")
+# The nodes with a child that may never be evaluated, or whose value may never be used.
+_BRANCHES: Final = (
+    nodes.If,
+    nodes.CondExpr,
+    nodes.And,
+    nodes.Or,
+    nodes.For,
+    nodes.Macro,
+    nodes.Assign,
+)
 # Jinja defines these names inside loops, macros and blocks.
 _IMPLICIT: Final = ("loop", "caller", "varargs", "kwargs", "self")
 
@@ -29,14 +41,16 @@ class References(NamedTuple):
         jobs: The jobs whose endpoints the template reads.
         required: The subset of `jobs` that must have a ready endpoint.
         ports: The (job, port name) pairs that the template looks up.
-        keys: Each lookup in `ports` or `secrets` that has no fallback, as a tuple of the variable's
-            name, the key and the line number.
+        keys: Each lookup in `ports`, `secrets` or `env` that has no fallback, as a tuple of the
+            variable's name, the key and the line number.
+        always_read: The keys of `env` that the template reads outside any condition.
     """
 
     jobs: frozenset[str]
     required: frozenset[str]
     ports: frozenset[tuple[str, str]]
     keys: tuple[tuple[str, str, int], ...]
+    always_read: frozenset[str] = frozenset()
 
 
 class _Environment(SandboxedEnvironment):
@@ -85,6 +99,7 @@ def references_of(text: str) -> References:
     """Check a template without evaluating any of it. Raises TemplateSyntaxError."""
     found = _nodes_of(text)
     _check_names(found)
+    _check_endpoint_fields(found)
     lookups = {id(n): n for n in found if isinstance(n, nodes.Name) and n.name in _LOOKUPS}
     named: dict[str, set[str]] = {each: set() for each in _LOOKUPS}
     ports = set()
@@ -101,17 +116,54 @@ def references_of(text: str) -> References:
     if stray := [each for each in lookups.values() if each.name not in assigned]:
         raise _needs_literal(stray[0])
     jobs = frozenset().union(*named.values())
-    return References(jobs, frozenset(named["endpoint"]), frozenset(ports), _keys_in(found))
+    return References(
+        jobs, frozenset(named["endpoint"]), frozenset(ports), _keys_in(found), _always_read(found)
+    )
+
+
+def _always_read(found: list[nodes.Node]) -> frozenset[str]:
+    # `found` lists each node before its children.
+    optional: set[int] = set()
+    for node in found:
+        if id(node) in optional or getattr(node, "name", "") in _GUARDS:
+            optional.update(map(id, node.iter_child_nodes()))
+        elif isinstance(node, _BRANCHES):
+            optional.update(map(id, node.iter_child_nodes(exclude=("test", "left", "iter"))))
+    keys = (_key_of(node) for node in found if id(node) not in optional)
+    return frozenset(key[1] for key in keys if key and key[0] == "env")
+
+
+def _check_endpoint_fields(found: list[nodes.Node]) -> None:
+    """Refuse a mistyped field of `endpoint(...)`, or of a loop variable over `endpoints(...)`."""
+
+    def calls(node: nodes.Node, function: str) -> bool:
+        return isinstance(node, nodes.Call) and getattr(node.node, "name", "") == function
+
+    loops = {id(n.target) for n in found if isinstance(n, nodes.For) and calls(n.iter, "endpoints")}
+    stored = [n for n in found if isinstance(n, nodes.Name) and n.ctx != "load"]
+    names = {n.name for n in stored} - {n.name for n in stored if id(n) not in loops} - {*_VALUES}
+    guards = (n for n in found if isinstance(n, nodes.Test | nodes.Filter))
+    guarded = {getattr(n.node, "attr", "") for n in guards if n.name in _GUARDS}
+    known = {*_ENDPOINT_FIELDS, *dir(dict), *guarded}
+    for each in (n for n in found if isinstance(n, nodes.Getattr) and n.attr not in known):
+        owner = each.node
+        if calls(owner, "endpoint") or (isinstance(owner, nodes.Name) and owner.name in names):
+            hint = did_you_mean(each.attr, _ENDPOINT_FIELDS)
+            raise TemplateSyntaxError(f"an endpoint has no field {each.attr!r}{hint}", each.lineno)
 
 
 def _keys_in(found: list[nodes.Node]) -> tuple[tuple[str, str, int], ...]:
-    uses, guarded, tables = [], set(), {"ports", "secrets"}
+    uses, guarded, tables = [], set(), {"ports", "secrets", "env"}
     for node in found:
         match node:
             case nodes.Test() | nodes.Filter(name="default" | "d"):
                 guarded.add(_key_of(node.node))
-            # Do not check the keys of `ports` or `secrets` if the template shadows that name or
-            # tests it with `in`.
+            case nodes.Call(
+                node=nodes.Getattr(node=nodes.Name(name=name), attr="get"),
+                args=[nodes.Const(value=key), *_],
+            ):
+                guarded.add((name, key))
+            # Do not check a table's keys if the template shadows its name or tests it with `in`.
             case (
                 nodes.Name(name=name, ctx="store" | "param")
                 | nodes.Operand(expr=nodes.Name(name=name))

@@ -6,11 +6,18 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from frameworks.jobs.core.api import access, changes, definitions, mounts, routing_labels
+from frameworks.jobs.core.api import (
+    access,
+    changes,
+    definitions,
+    fixed_ports,
+    mounts,
+    routing_labels,
+)
 from frameworks.jobs.core.control import notifications, rights, service_ports
 from frameworks.jobs.core.placement import adoption, ranks, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
-from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.spec import JobSpec, template_variables
 from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
@@ -107,6 +114,7 @@ def check(
     warnings = definitions.check_after(s, version, pending)
     warnings += service_ports.check(s, job, version, pending) + mounts.warnings(s, version)
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
+    warnings += fixed_ports.warnings(s, job, version)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
     warnings += advice(scheduler, version)
@@ -120,6 +128,7 @@ def advice(scheduler: JobScheduler, version: Version) -> list[str]:
     if spec.notify.on:
         notifications.route(s, version)
     warnings = template_checks.check(s, version)
+    warnings += template_variables.check(version.document, spec.task)
     warnings += filter(None, [ranks.describe_split(s, version)])
     if (limits := scheduler.grace_limits) is not None and "kill_grace" in version.document:
         text = grace_warning("kill_grace", spec.kill_grace_s, limits)

@@ -20,7 +20,7 @@ def check(job: Mapping[str, Any], task: TaskSpec) -> None:
     """Raise InvalidValue if `expand_variables` is set and a `$` reference is invalid or unknown."""
     if not task.expands_variables:
         return
-    known, texts = _names(job, task), list(_texts(job))
+    known, texts = names(job, task), list(_texts(job))
     if (count := sum(text.count("$") for _, text in texts)) > MAX_REFERENCES:
         raise InvalidValue(
             "expand_variables", count, f"allows at most {MAX_REFERENCES} dollar signs"
@@ -37,7 +37,7 @@ def check(job: Mapping[str, Any], task: TaskSpec) -> None:
 
 def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:
     """Yield warnings about `$NAME` references that stay literal without `expand_variables`."""
-    known = () if "expand_variables" in job else _names(job, task)
+    known = () if "expand_variables" in job else names(job, task)
     for where, text in _texts(job):
         found = [name for name in Template(text).get_identifiers() if name in known]
         # Text with spaces is probably a shell script, whose shell will expand the variable.
@@ -67,11 +67,12 @@ def _expand_words(command: CommandInfo, values: Mapping[str, str]) -> None:
             command.value = expand(command.value, values)
 
 
-def _names(job: Mapping[str, Any], task: TaskSpec) -> set[str]:
-    names = {*_COMMON, *(_BATCH if job["type"] == "batch" else ())}
+def names(job: Mapping[str, Any], task: TaskSpec) -> set[str]:
+    """Return the variables that the scheduler sets for each of a job's tasks."""
+    found = {*_COMMON, *(_BATCH if job["type"] == "batch" else ())}
     for position, port in enumerate(task.ports):
-        names.update(("PORT", "PORTS", f"PORT{position}", port.variable))
-    return names
+        found.update(("PORT", "PORTS", f"PORT{position}", port.variable))
+    return found
 
 
 def _texts(job: Mapping[str, Any]) -> Iterator[tuple[str, str]]:

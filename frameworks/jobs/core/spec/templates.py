@@ -118,7 +118,7 @@ def _check_keys(job: Mapping[str, Any], where: str, name: str, named: References
         "secrets": [*job.get("secret_env", ()), *job.get("secret_files", ())],
     }
     for table, key, line in named.keys:
-        if key not in known[table]:
+        if table in known and key not in known[table]:
             hint = did_you_mean(key, known[table])
             raise InvalidValue(where, name, f"line {line}: the job's {table} lack {key!r}{hint}")
 
