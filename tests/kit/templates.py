@@ -1,6 +1,7 @@
 """The behaviour of templates, to be tested on each runtime."""
 
 import base64
+import socket
 
 from tests.kit.waiting import until
 
@@ -13,11 +14,20 @@ sleep 1000 &
 while :; do wait; done
 """
 SMALL = {"type": "service", "cpus": 0.1, "mem": 64, "kill_grace": "1s"}
+FIXED_PORT = {"ports": [{"name": "http", "host": 31500}], "drain": "0s"}
 
 
 def apply(host, name, secrets=None, **fields):
     job = {"name": name, "command": "exec sleep 1000", **SMALL, **fields}
     host.client.request("POST", "/jobs", body={"job": job, "secrets": secrets or {}})
+
+
+def deploy(host, outcome="complete", **fields):
+    """Apply the job "app", wait for the outcome of its update, and return its task."""
+    apply(host, "app", update={"stable_for": "0s", "failures": 1}, **host.fields | fields)
+    until(lambda: host.status("app")["update"]["state"] == outcome)
+    [task] = host.status("app")["tasks"]
+    return task
 
 
 def scale_backend(host, count):
@@ -66,6 +76,48 @@ class TemplateContract:
         if "image" in host.fields:
             [file] = host.cluster.agents[0].work_dir.glob("secrets/*/mounted/*")
             assert [each.stat().st_mode & 0o777 for each in (file, file.parent)] == [0o444, 0o700]
+
+    def test_rendered_script_is_executable(self, host):
+        script = {"path": "run.sh", "text": "#!/bin/sh\necho {{ job }}\nexec sleep 1000\n"}
+        task = deploy(host, command="exec ./run.sh", templates=[script])
+        until(lambda: host.output(task) == ["app"])
+
+    def test_edited_template_is_reloaded_and_rolled_back_across_an_agent_restart(self, host):
+        def edit(word, outcome="complete"):
+            text = word + ' {{ endpoints("backend") | length }}\n'
+            templates = [{"path": "f", "text": text, "on_change": "HUP"}]
+            command = "trap 'cat f' HUP; cat f; sleep 1000 & while :; do wait; done"
+            return deploy(host, outcome, command=command, templates=templates)
+
+        task = edit("one")
+        until(lambda: host.output(task) == ["one 0"])
+        edit("two")
+        edit("{{ 1 // index }}", "rolled_back")
+        assert "template 'f': line 1: " in host.status("app")["update"]["message"]
+
+        host.cluster.agents[0].kill()
+        host.cluster.agents[0].start()
+        scale_backend(host, 1)
+        until(lambda: host.output(task) == ["one 0", "two 0", "two 1"])
+        host.cli("job", "rollback", "app", "--version", "1")
+
+        until(lambda: host.output(task) == ["one 0", "two 0", "two 1", "one 1"])
+        assert host.status("app")["ended"] == []
+
+    def test_missing_download_fails_the_update_while_a_fixed_port_still_serves(self, host, request):
+        closed = socket.socket()
+        request.addfinalizer(closed.close)
+        closed.bind(("127.0.0.1", 0))
+        task = deploy(host, **FIXED_PORT)
+        broken = {"cannot fetch": {"uris": ["/no/such/file"]}}
+        if "image" in host.fields:
+            broken["missing:1"] = {"image": f"127.0.0.1:{closed.getsockname()[1]}/missing:1"}
+
+        for message, fields in broken.items():
+            assert deploy(host, "rolled_back", **FIXED_PORT, **fields)["task_id"] == task["task_id"]
+            assert message in host.status("app")["update"]["message"]
+
+        assert deploy(host, **FIXED_PORT, uris=[__file__])["task_id"] != task["task_id"]
 
 
 class SidecarTemplateContract(TemplateContract):

@@ -55,10 +55,10 @@ class Cluster(VirtualMaster):
         self.log(f"{process} is launched")
         self.processes[process.task_id] = process
 
-    def add_host(self, cpus=4, extra="", **attributes):
+    def add_host(self, cpus=4, extra="", ports="31000-31099", **attributes):
         """Register an agent. The hosts are named h0, h1 and so on."""
         name = f"h{len(self.hosts)}"
-        resources = f"cpus:{cpus};mem:{1024 * cpus};disk:1000;ports:[31000-31099];{extra}"
+        resources = f"cpus:{cpus};mem:{1024 * cpus};disk:1000;ports:[{ports}];{extra}"
         host = self.hosts[name] = Host(self, name, resources.rstrip(";"), attributes)
         host.register()
         self.run_for(3 * self.latency_s)

@@ -5,7 +5,8 @@ import pytest
 from tests.kit.images import FLAGS, NEEDS
 from tests.kit.registry import Registry
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
-from tests.kit.templates import SidecarTemplateContract
+from tests.kit.templates import FIXED_PORT, SidecarTemplateContract, apply, deploy
+from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs(*NEEDS)
 
@@ -32,4 +33,13 @@ class TestRunc(StoppingContract):
 
 
 class TestTemplateSignals(SidecarTemplateContract):
-    pass
+    def test_successor_needs_no_registry_once_the_old_instance_stops(self, host):
+        deploy(host, **FIXED_PORT | {"drain": "3s"})
+        with Registry() as other:
+            main, side = (other.push(n, config={"Env": [f"N={n}"]}) for n in ("main", "side"))
+            sidecars = [{"name": "side", "image": side, "command": "exec sleep 1000"}]
+            update = {"stable_for": "0s", "failures": 1}
+            apply(host, "app", image=main, sidecars=sidecars, update=update, **FIXED_PORT)
+            until(lambda: host.status("app")["ended"] or not host.status("app")["ready"])
+
+        until(lambda: host.status("app")["update"]["state"] == "complete")

@@ -242,6 +242,8 @@ def test_templates_converge_after_random_faults(seed):
         ({"text": "x" * 70_000}, "at most 65536"),
         ({"text": "{{ ports.http }}"}, "line 1: the job's ports lack 'http'"),
         ({"text": "{{ secrets['keys'] }}"}, "secrets lack 'keys'; did you mean 'key'?"),
+        ({"text": "{{ endpoint('db').prot }}"}, "no field 'prot'; did you mean 'port'?"),
+        ({"text": "{% for e in endpoints('a') %}{{ e.ip }}{% endfor %}"}, "has no field 'ip'"),
         ({"path": "stdout"}, "is reserved for the agent"),
         ({"path": "data/f"}, "inside the volume only with an image"),
         ({"text": None}, "templates[0].text"),
@@ -326,3 +328,38 @@ def test_new_leader_and_rollback_need_not_parse_stored_templates(monkeypatch):
 def test_api_refuses_a_syntax_error():
     with pytest.raises(InvalidValue, match="line 1"):
         World(0).apply(service(templates=[{"path": "f", "text": "{{"}]))
+
+
+def dry_run(text, kind=service):
+    job = kind(env={"MODE": "a"}, templates=[{"path": "f", "text": text}])
+    return World().apply(job, dry_run=True)["warnings"]
+
+
+@pytest.mark.parametrize("text", ["{{ env.MDOE }}", "{% if env['MDOE'] %}{% endif %}"])
+def test_mistyped_variable_fails_the_dry_run(text):
+    with pytest.raises(
+        InvalidValue, match="line 1: the job's env lacks 'MDOE'; did you mean 'MODE'"
+    ):
+        dry_run(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "kind"),
+    [("{% if index > 9 %}{{ env.X }}{% endif %}", service), ("{{ env.X }}", batch)],
+)
+def test_unknown_variable_that_may_not_fail_is_a_warning(text, kind):
+    assert dry_run(text, kind) == ["templates[0]: 'f': line 1: the job's env lacks 'X'"]
+
+
+def test_provided_and_guarded_variables_pass_the_dry_run():
+    provided = "{{ env.MODE ~ env.HOST ~ env.PATH ~ env.MESOS_SANDBOX }}"
+    assert dry_run(provided + "{{ env.A | default(1) }}{{ env.B if env.get('B') else 2 }}") == []
+
+
+def test_every_variable_of_a_running_task_passes_the_dry_run():
+    world = World()
+    world.deploy(service(**HTTP))
+    [task] = world.alive()
+    text = "".join("{{ env." + name + " }}" for name in task.env | task.spec.environment)
+
+    assert world.apply(service(templates=[{"path": "f", "text": text}], **HTTP))["warnings"] == []

@@ -5,6 +5,7 @@ import pytest
 from master.core import explain
 from master.core.state import owners
 from mesos_py.errors import InvalidValue
+from mesos_py.model import successors
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.security.authorization import grants
@@ -144,6 +145,18 @@ def test_messages_to_executors_are_refused_after_run_tasks_permission_is_withdra
     framework.call(type=Call.MESSAGE, message=message)
     assert [each.code for each in framework.refusals()] == ["forbidden"]
     assert agent.orders() == ["RUN_TASKS"]
+
+
+def test_successor_messages_are_refused_after_run_tasks_permission_is_withdrawn(world):
+    agent = world.agent()
+    framework = world.login("ann").framework()
+    framework.start("t")
+    message = {"agent_id": agent.info.id, "executor_id": {"value": successors.EXECUTOR_ID}}
+    framework.call(type=Call.MESSAGE, message=message)
+    assert framework.refusals() == []
+    withdraw(world, Action.RUN_TASKS)
+    framework.call(type=Call.MESSAGE, message=message)
+    assert [each.code for each in framework.refusals()] == ["forbidden"]
 
 
 def test_an_agent_that_may_no_longer_register_is_disconnected(world):
