@@ -61,6 +61,7 @@ nav:
           - guides/notifications.md
           - guides/checkpoints.md
           - guides/services.md
+          - guides/fixed-ports.md
           - guides/training.md
       - Files, images and hardware:
           - guides/projects.md
