@@ -85,6 +85,9 @@ def on_successor(s: AgentState, framework_id: str, data: bytes) -> None:
         for task in _running(s, framework_id, [message.task.task_id.value]):
             # The master has authorized only the running task's user.
             message.task.command.user = task.info.command.user
+            # A new task gets stable addresses, whereas a reloaded task keeps what it has.
+            uses_addresses = message.downloads or task.info.templates.uses_addresses
+            message.task.templates.uses_addresses = uses_addresses
             s.effects.append(PrepareSuccessor(task.executor.container_id, message))
         return
     for task in _running(s, framework_id, message.refresh.task_ids):
