@@ -22,7 +22,8 @@ STOP_STEP: Final = -1
 Phase: TypeAlias = Literal["running", "failing", "succeeded", "abandoned"]
 _PHASES: Final[dict[str, Phase]] = {
     "complete": "succeeded",
-    "failed": "failing",
+    # A failed update keeps trying the new version, so its deployment may still succeed.
+    "failed": "running",
     "halted": "failing",
     "rolling_back": "failing",
     "rolled_back": "abandoned",

@@ -78,6 +78,20 @@ def test_every_deployment_id_gets_one_outcome():
     ]
 
 
+def test_deployment_that_recovers_from_crashes_reports_only_success():
+    world = Marathon()
+    read = world.stream(event_type=OUTCOMES)
+    world.ok("POST", "/apps", app(cmd="healthy_s=5", **CHECKED))
+    for _ in range(3):
+        world.until(lambda: [each for each in world.alive() if each.started_s])[0].exit(1)
+        world.run_for(1)
+    assert world.status()["update"]["state"] == "failed"
+
+    world.finish()
+
+    assert kinds(read()) == ["deployment_success"]
+
+
 def test_automatic_rollback_is_a_failed_deployment():
     world = Marathon()
     world.deploy(service())
