@@ -2178,6 +2178,8 @@ class HealthCheck(_message.Message):
     TCP_FIELD_NUMBER: _builtins.int
     TRY_HOST_ADDRESS_FIELD_NUMBER: _builtins.int
     ACCEPT_REDIRECTS_FIELD_NUMBER: _builtins.int
+    HOST_HEADER_FIELD_NUMBER: _builtins.int
+    KEEP_UNHEALTHY_FIELD_NUMBER: _builtins.int
     delay_seconds: _builtins.float
     interval_seconds: _builtins.float
     timeout_seconds: _builtins.float
@@ -2188,6 +2190,12 @@ class HealthCheck(_message.Message):
     """Also try the address of the agent's host name, for a server that listens only there."""
     accept_redirects: _builtins.bool
     """Count an HTTP redirect as a success, and do not follow it."""
+    host_header: _builtins.str
+    """The Host header of an HTTP check, and the TLS server name. It does not change the address."""
+    keep_unhealthy: _builtins.bool
+    """Once the check has passed, report the task as unhealthy only after `consecutive_failures`, and
+    leave the decision to kill it to the scheduler.
+    """
     @_builtins.property
     def http(self) -> Global___HealthCheck.HTTPCheckInfo: ...
     @_builtins.property
@@ -2208,10 +2216,12 @@ class HealthCheck(_message.Message):
         tcp: Global___HealthCheck.TCPCheckInfo | None = ...,
         try_host_address: _builtins.bool | None = ...,
         accept_redirects: _builtins.bool | None = ...,
+        host_header: _builtins.str | None = ...,
+        keep_unhealthy: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_host_header", b"_host_header", "_interval_seconds", b"_interval_seconds", "_keep_unhealthy", b"_keep_unhealthy", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "host_header", b"host_header", "http", b"http", "interval_seconds", b"interval_seconds", "keep_unhealthy", b"keep_unhealthy", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_interval_seconds", b"_interval_seconds", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "http", b"http", "interval_seconds", b"interval_seconds", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects", "_consecutive_failures", b"_consecutive_failures", "_delay_seconds", b"_delay_seconds", "_grace_period_seconds", b"_grace_period_seconds", "_host_header", b"_host_header", "_interval_seconds", b"_interval_seconds", "_keep_unhealthy", b"_keep_unhealthy", "_timeout_seconds", b"_timeout_seconds", "_try_host_address", b"_try_host_address", "_type", b"_type", "accept_redirects", b"accept_redirects", "command", b"command", "consecutive_failures", b"consecutive_failures", "delay_seconds", b"delay_seconds", "grace_period_seconds", b"grace_period_seconds", "host_header", b"host_header", "http", b"http", "interval_seconds", b"interval_seconds", "keep_unhealthy", b"keep_unhealthy", "tcp", b"tcp", "timeout_seconds", b"timeout_seconds", "try_host_address", b"try_host_address", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__accept_redirects: _TypeAlias = _typing.Literal["accept_redirects"]  # noqa: Y015
     _WhichOneofArgType__accept_redirects: _TypeAlias = _typing.Literal["_accept_redirects", b"_accept_redirects"]  # noqa: Y015
@@ -2221,8 +2231,12 @@ class HealthCheck(_message.Message):
     _WhichOneofArgType__delay_seconds: _TypeAlias = _typing.Literal["_delay_seconds", b"_delay_seconds"]  # noqa: Y015
     _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
     _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__host_header: _TypeAlias = _typing.Literal["host_header"]  # noqa: Y015
+    _WhichOneofArgType__host_header: _TypeAlias = _typing.Literal["_host_header", b"_host_header"]  # noqa: Y015
     _WhichOneofReturnType__interval_seconds: _TypeAlias = _typing.Literal["interval_seconds"]  # noqa: Y015
     _WhichOneofArgType__interval_seconds: _TypeAlias = _typing.Literal["_interval_seconds", b"_interval_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__keep_unhealthy: _TypeAlias = _typing.Literal["keep_unhealthy"]  # noqa: Y015
+    _WhichOneofArgType__keep_unhealthy: _TypeAlias = _typing.Literal["_keep_unhealthy", b"_keep_unhealthy"]  # noqa: Y015
     _WhichOneofReturnType__timeout_seconds: _TypeAlias = _typing.Literal["timeout_seconds"]  # noqa: Y015
     _WhichOneofArgType__timeout_seconds: _TypeAlias = _typing.Literal["_timeout_seconds", b"_timeout_seconds"]  # noqa: Y015
     _WhichOneofReturnType__try_host_address: _TypeAlias = _typing.Literal["try_host_address"]  # noqa: Y015
@@ -2238,7 +2252,11 @@ class HealthCheck(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__grace_period_seconds) -> _WhichOneofReturnType__grace_period_seconds | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__host_header) -> _WhichOneofReturnType__host_header | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__interval_seconds) -> _WhichOneofReturnType__interval_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_unhealthy) -> _WhichOneofReturnType__keep_unhealthy | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__timeout_seconds) -> _WhichOneofReturnType__timeout_seconds | None: ...
     @_typing.overload
@@ -2627,9 +2645,12 @@ class TaskProcess(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
     KILL_SIGNAL_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     kill_signal: _builtins.str
     """Default: the STOPSIGNAL of `image`, or else SIGTERM."""
+    before: _builtins.str
+    """Only for a sidecar: the step before which it starts. Default: it starts after the last step."""
     @_builtins.property
     def command(self) -> Global___CommandInfo:
         """Its variables are added to the task's. It may not have `user` or `uris`."""
@@ -2650,10 +2671,11 @@ class TaskProcess(_message.Message):
         image: Global___Image | None = ...,
         timeout: Global___DurationInfo | None = ...,
         kill_signal: _builtins.str = ...,
+        before: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "image", b"image", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "image", b"image", "kill_signal", b"kill_signal", "name", b"name", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before", b"before", "command", b"command", "image", b"image", "kill_signal", b"kill_signal", "name", b"name", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3227,6 +3249,8 @@ class TaskStatus(_message.Message):
     TOTAL_USAGE_FIELD_NUMBER: _builtins.int
     IDLE_GPUS_FIELD_NUMBER: _builtins.int
     OUTPUTS_WARNING_FIELD_NUMBER: _builtins.int
+    FAILED_PROBES_FIELD_NUMBER: _builtins.int
+    SIDECAR_DOWN_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3255,6 +3279,10 @@ class TaskStatus(_message.Message):
     """With REASON_AGENT_REMOVED: set if the agent's machine was taken down for maintenance."""
     outputs_warning: _builtins.str
     """In the final update of a task with `outputs`: why the agent may remove them early."""
+    failed_probes: _builtins.int
+    """With `HealthCheck.keep_unhealthy`: how many probes have failed since the last one that passed."""
+    sidecar_down: _builtins.bool
+    """Set while a sidecar of a running task has exited and awaits its restart."""
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -3316,10 +3344,12 @@ class TaskStatus(_message.Message):
         total_usage: Global___TotalUsage | None = ...,
         idle_gpus: Global___IdleGpus | None = ...,
         outputs_warning: _builtins.str | None = ...,
+        failed_probes: _builtins.int | None = ...,
+        sidecar_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -3327,6 +3357,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__extended_limit_seconds: _TypeAlias = _typing.Literal["_extended_limit_seconds", b"_extended_limit_seconds"]  # noqa: Y015
     _WhichOneofReturnType__extra_seconds: _TypeAlias = _typing.Literal["extra_seconds"]  # noqa: Y015
     _WhichOneofArgType__extra_seconds: _TypeAlias = _typing.Literal["_extra_seconds", b"_extra_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__failed_probes: _TypeAlias = _typing.Literal["failed_probes"]  # noqa: Y015
+    _WhichOneofArgType__failed_probes: _TypeAlias = _typing.Literal["_failed_probes", b"_failed_probes"]  # noqa: Y015
     _WhichOneofReturnType__healthy: _TypeAlias = _typing.Literal["healthy"]  # noqa: Y015
     _WhichOneofArgType__healthy: _TypeAlias = _typing.Literal["_healthy", b"_healthy"]  # noqa: Y015
     _WhichOneofReturnType__machine_down: _TypeAlias = _typing.Literal["machine_down"]  # noqa: Y015
@@ -3339,6 +3371,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__outputs_warning: _TypeAlias = _typing.Literal["_outputs_warning", b"_outputs_warning"]  # noqa: Y015
     _WhichOneofReturnType__reason: _TypeAlias = _typing.Literal["reason"]  # noqa: Y015
     _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
+    _WhichOneofReturnType__sidecar_down: _TypeAlias = _typing.Literal["sidecar_down"]  # noqa: Y015
+    _WhichOneofArgType__sidecar_down: _TypeAlias = _typing.Literal["_sidecar_down", b"_sidecar_down"]  # noqa: Y015
     _WhichOneofReturnType__sidecar_exits: _TypeAlias = _typing.Literal["sidecar_exits"]  # noqa: Y015
     _WhichOneofArgType__sidecar_exits: _TypeAlias = _typing.Literal["_sidecar_exits", b"_sidecar_exits"]  # noqa: Y015
     _WhichOneofReturnType__signalled: _TypeAlias = _typing.Literal["signalled"]  # noqa: Y015
@@ -3358,6 +3392,8 @@ class TaskStatus(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__extra_seconds) -> _WhichOneofReturnType__extra_seconds | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__failed_probes) -> _WhichOneofReturnType__failed_probes | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__healthy) -> _WhichOneofReturnType__healthy | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__machine_down) -> _WhichOneofReturnType__machine_down | None: ...
@@ -3369,6 +3405,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__outputs_warning) -> _WhichOneofReturnType__outputs_warning | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__sidecar_down) -> _WhichOneofReturnType__sidecar_down | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__sidecar_exits) -> _WhichOneofReturnType__sidecar_exits | None: ...
     @_typing.overload
