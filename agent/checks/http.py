@@ -57,7 +57,7 @@ async def run_probe(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
         async with (
             aiohttp.ClientSession(
                 connector=connector,
-                headers=_HEADERS,
+                headers=_HEADERS | ({"Host": probe.host_header} if probe.host_header else {}),
                 trace_configs=[redirects.trace],
                 cookie_jar=aiohttp.DummyCookieJar(),
                 # The core enforces the timeout.
@@ -67,6 +67,7 @@ async def run_probe(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
                 URL(probe.url, encoded=True),
                 allow_redirects=probe.follow_redirects,
                 max_redirects=_MAX_REDIRECTS,
+                server_hostname=probe.host_header.partition(":")[0] or None,
             ) as answer,
         ):
             outcome = _outcome(probe, answer.status)

@@ -433,7 +433,7 @@ class _Restorer:
         for task in executor.tasks.values():
             has_started = executor.pid is not None and not task.is_setting_up
             if has_started and (not executor.custom or task.state == pb.TASK_RUNNING):
-                # Check state is not checkpointed, so start from scratch.
+                # Check state is not checkpointed, except for what the last status shows.
                 check_schedule.start(s, task, now)
             if executor.custom and task.delivered:
                 completion_deadline.watch(s, task, task.launched.monotonic_s, now)

@@ -7,7 +7,8 @@ defaults follow Mesos v1 (src/checks).
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesos_py.base.enums import name_of
@@ -24,6 +25,7 @@ FAILURES: Final = 3
 MIN_INTERVAL_S: Final = 0.05
 _MAX_S: Final = float(2**33)  # Mesos keeps durations in 64-bit nanoseconds
 _MAX_PATH: Final = 4096
+_HOST: Final = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63}){0,30}(:[0-9]{1,5})?")
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,7 @@ class HttpProbe(NetworkProbe):
     scheme: str = "http"
     ipv6: bool = False
     follow_redirects: bool = True
+    host_header: str = ""
 
     @property
     def url(self) -> str:
@@ -86,6 +89,8 @@ class Plan:
     grace_s: float = GRACE_S
     # Health checks only: number of consecutive failures that kills the task.
     failures: int = FAILURES
+    # Health checks only: whether `failures` after a success mark the task instead of killing it.
+    keeps_unhealthy: bool = False
 
 
 def health_plan(field: str, health: pb.HealthCheck) -> Plan:
@@ -97,6 +102,9 @@ def health_plan(field: str, health: pb.HealthCheck) -> Plan:
     elif kind == pb.HealthCheck.HTTP:
         _require(field, health, "http")
         probe = _http(f"{field}.http", health.http, follow_redirects=not health.accept_redirects)
+        if health.host_header:
+            host = host_header(f"{field}.host_header", health.host_header)
+            probe = replace(probe, host_header=host)
     elif kind == pb.HealthCheck.TCP:
         _require(field, health, "tcp")
         ipv6 = _is_ipv6(f"{field}.tcp.protocol", health.tcp.protocol)
@@ -104,6 +112,8 @@ def health_plan(field: str, health: pb.HealthCheck) -> Plan:
     else:
         name = name_of(pb.HealthCheck.Type, kind)
         raise InvalidValue(f"{field}.type", name, "must be COMMAND, HTTP or TCP")
+    if health.host_header and kind != pb.HealthCheck.HTTP:
+        raise InvalidValue(f"{field}.host_header", health.host_header, "needs the type HTTP")
     failures = health.consecutive_failures if health.HasField("consecutive_failures") else FAILURES
     return Plan(
         probe,
@@ -112,7 +122,16 @@ def health_plan(field: str, health: pb.HealthCheck) -> Plan:
         timeout_s=_seconds(field, health, "timeout_seconds", TIMEOUT_S),
         grace_s=_seconds(field, health, "grace_period_seconds", GRACE_S),
         failures=max(1, failures),
+        keeps_unhealthy=health.keep_unhealthy,
     )
+
+
+def host_header(field: str, value: object) -> str:
+    """Validate the value of a Host header. Raises InvalidValue."""
+    if not isinstance(value, str) or not _HOST.fullmatch(value):
+        reason = "must be a host name with an optional port, such as shop.example.org"
+        raise InvalidValue(field, value, reason)
+    return value
 
 
 def check_plan(field: str, check: pb.CheckInfo) -> Plan:

@@ -37,6 +37,12 @@ def check_names(entries: Iterable[tuple[str, str]]) -> None:
             raise InvalidValue(f"{where}.name", name, f"is already the name of {taken[name]}")
 
 
+def check_before(where: str, before: str, steps: Iterable[str]) -> None:
+    """Raise InvalidValue unless a sidecar's `before` is empty or names a set-up step."""
+    if before and before not in steps:
+        raise InvalidValue(f"{where}.before", before, "is not the name of a set-up step")
+
+
 def check_processes(task: pb.TaskInfo) -> None:
     """Validate a task's set-up steps and sidecars. The text of their commands is not checked."""
     if task.container.type == pb.ContainerInfo.DOCKER:
@@ -49,6 +55,7 @@ def check_processes(task: pb.TaskInfo) -> None:
     check_names((where, each.name) for where, each in processes_of(task))
     for where, each in processes_of(task):
         _check_process(where, each, is_step=where.startswith("setup"))
+        check_before(where, each.before, (step.name for step in task.setup))
 
 
 def _check_process(where: str, process: pb.TaskProcess, *, is_step: bool) -> None:
@@ -61,5 +68,7 @@ def _check_process(where: str, process: pb.TaskProcess, *, is_step: bool) -> Non
     if process.HasField("timeout") and not (is_step and timeout_ns > 0):
         reason = "must be positive" if is_step else "applies only to set-up steps"
         raise InvalidValue(f"{where}.timeout", timeout_ns, reason)
+    if is_step and process.before:
+        raise InvalidValue(f"{where}.before", process.before, "applies only to sidecars")
     if process.kill_signal:
         stop_signal_name(f"{where}.kill_signal", process.kill_signal)

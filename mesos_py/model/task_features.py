@@ -19,6 +19,9 @@ TASK_FEATURES: Final = (
     "venv",
     "outputs",
     "successors",
+    "health.host",
+    "health.restart_after",
+    "sidecars.before",
 )
 
 
@@ -30,6 +33,8 @@ def features_of(task: TaskInfo) -> list[str]:
         used
         + ["preemption_signal"] * bool(stop.preemption_signal)
         + ["kill_mode"] * bool(stop.mode)
+        + ["health.host"] * bool(task.health_check.host_header)
+        + ["sidecars.before"] * any(each.before for each in task.sidecars)
     )
 
 

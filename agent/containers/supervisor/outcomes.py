@@ -6,6 +6,7 @@ from agent.containers.images.runtime import ImageRuntime
 from agent.containers.supervisor.protocol import Report
 from agent.core.state.records import Exit, Progress
 from agent.os_level.signalling.targets import Target
+from mesos_py.model.sidecars import MAIN
 
 
 def progress_in(report: Report) -> Progress:
@@ -15,6 +16,7 @@ def progress_in(report: Report) -> Progress:
         report.get("has_main_started", False),
         "status" in report,
         report.get("sidecar_exits", ""),
+        len(targets_in(report).keys() - {MAIN}),
     )
 
 

@@ -52,6 +52,7 @@ def build_plan(
             grace_s=min(grace_of(policy) or _DEFAULT_GRACE_S, _PREEMPTION_GRACE_S),
             timeout_s=process.timeout.nanoseconds / 1e9,
             pid_file=pid_file,
+            before=process.before,
         )
 
     [task] = spec.holders

@@ -42,6 +42,8 @@ class Program(TypedDict):
     timeout_s: float
     # The file that runc creates once the container has started, or "" for a host process.
     pid_file: str
+    # The step before which a sidecar starts, or "" if the sidecar starts after the last step.
+    before: str
 
 
 class Plan(TypedDict):

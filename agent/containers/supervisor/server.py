@@ -2,6 +2,8 @@
 
     run each step -> start the sidecars -> run the main command -> stop the sidecars -> exit
 
+A sidecar with `before` starts earlier, just before the step that it names.
+
 The supervisor runs as the agent's user, in the task's cgroups and network, and needs neither the
 agent nor the warden. Its memory counts against the task's limit, so its imports must stay small.
 """
@@ -92,7 +94,7 @@ class Supervisor:
     def run(self) -> int:
         """Run all programs, and return the task's wait status."""
         if self._hold_mounts() and all(map(self._run_step, self._plan["setup"])):
-            self._start_sidecars()
+            self._start_sidecars(before="")
             self._run_main()
         # If the agent requested the stop, no deadline is needed here: the agent sends SIGKILL when
         # the task's grace period ends.
@@ -117,6 +119,7 @@ class Supervisor:
 
     def _run_step(self, program: Program) -> bool:
         """Run a set-up step, and return whether the task should continue."""
+        self._start_sidecars(before=program["name"])
         if not self._may_start():
             return False
         child, limit_s = self._children.start(program), program["timeout_s"] or math.inf
@@ -133,8 +136,11 @@ class Supervisor:
             self._fail(child.status, f"Set-up {step} {child.describe_end()}")
         return "failure" not in self._report
 
-    def _start_sidecars(self) -> None:
+    def _start_sidecars(self, *, before: str) -> None:
         for program in self._plan["sidecars"]:
+            # An agent that has not restarted since an upgrade writes plans without this key.
+            if program.get("before", "") != before:
+                continue
             if not self._may_start():
                 return
             self._report["wait_reason"] = f"starting sidecar {program['name']!r}"

@@ -290,6 +290,7 @@ class AgentState:
             status.message = status.wait_reason = wait_reason
         if task.executor.sidecar_exits:
             status.sidecar_exits = task.executor.sidecar_exits
+            status.sidecar_down = task.executor.is_sidecar_down
         if task.extra_s and state == pb.TASK_RUNNING:
             status.extra_seconds = task.extra_s
         if limit_s := extended_s or (task.status and task.status.extended_limit_seconds):

@@ -44,7 +44,7 @@ class Verdict(NamedTuple):
 class Health:
     """A task's health status and its number of consecutive failures."""
 
-    __slots__ = ("_grace_until_s", "_plan", "failures", "healthy")
+    __slots__ = ("_grace_until_s", "_plan", "failures", "healthy", "is_kept")
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -52,10 +52,18 @@ class Health:
         self.failures = 0
         # None until the first result that counts.
         self.healthy: bool | None = None
+        # Whether a check with `keeps_unhealthy` has passed, so that it no longer kills the task.
+        self.is_kept = False
 
-    def begin(self, now_s: float) -> None:
-        """Start the grace period, during which initial failures are ignored."""
+    def begin(self, now_s: float, last: pb.TaskStatus | None = None) -> None:
+        """Start the grace period, during which initial failures are ignored.
+
+        `last` is the task's latest status. A restarted agent learns from it that a task has already
+        passed its check, and so does not mistake a later failure for a slow start.
+        """
         self._grace_until_s = now_s + self._plan.grace_s
+        if self._plan.keeps_unhealthy and last is not None and (last.healthy or last.failed_probes):
+            self.is_kept, self.healthy, self.failures = True, last.healthy, last.failed_probes
 
     def extend_grace(self, seconds: float) -> None:
         """Extend the grace period by the time for which the agent was stalled."""
@@ -64,13 +72,16 @@ class Health:
     def evaluate(self, outcome: Outcome, now_s: float) -> Verdict:
         """Update the health status from a conclusive result and return the actions to take."""
         if outcome.good:
-            changed = self.healthy is not True
-            self.healthy, self.failures = True, 0
+            changed = self.healthy is not True or self.failures > 0
+            self.healthy, self.failures, self.is_kept = True, 0, self._plan.keeps_unhealthy
             return Verdict(report=changed, healthy=True, kill=False)
         if self.healthy is None and now_s < self._grace_until_s:
             return Verdict(report=False, healthy=False, kill=False)
-        self.healthy = False
         self.failures += 1
+        if self.is_kept:
+            was_healthy, self.healthy = self.healthy, self.failures < self._plan.failures
+            return Verdict(report=bool(was_healthy), healthy=False, kill=False)
+        self.healthy = False
         # As in Mesos, every failure is reported.
         return Verdict(report=True, healthy=False, kill=self.failures >= self._plan.failures)
 
@@ -111,6 +122,8 @@ def fill(status: pb.TaskStatus, checks: Iterable[Check]) -> None:
             )
         elif runs and check.health.healthy is not None:
             status.healthy = check.health.healthy
+            if check.health.is_kept and check.health.failures:
+                status.failed_probes = check.health.failures
 
 
 def check_status(probe: Probe, value: int | None) -> pb.CheckStatusInfo:

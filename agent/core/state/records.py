@@ -41,6 +41,7 @@ class Progress(NamedTuple):
     has_main_started: bool = False
     has_main_ended: bool = False
     sidecar_exits: str = ""
+    running_sidecars: int = 0
 
 
 def fill_usage(message: pb.TotalUsage, source: Executor | Exit) -> None:
@@ -301,6 +302,7 @@ class Executor:
     wait_reason: str = ""
     # A description of the sidecars' latest exits.
     sidecar_exits: str = ""
+    is_sidecar_down: bool = False
     # The registry's digest of the container's image, if known.
     image_digest: str = ""
     # Custom executors: whether it is connected now, and whether it has ever subscribed.

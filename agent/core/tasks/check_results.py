@@ -16,6 +16,7 @@ from agent.core.tasks import check_schedule, command_tasks, executors
 from agent.core.tasks.check_schedule import DUE
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.clock import Now
+from mesos_py.config.types import duration_text
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.v1 import types_pb2 as pb
 
@@ -24,6 +25,8 @@ MAX_WAITING: Final = 8
 # Bounds of the exponential backoff between reports of failed probes during a check's grace period.
 _MIN_NOTICE_PAUSE_S: Final = 2.0
 _MAX_NOTICE_PAUSE_S: Final = 60.0
+# The longest pause between probes of a task that is kept while unhealthy, so that it returns soon.
+_RECOVERY_INTERVAL_S: Final = 1.0
 
 _REASONS: Final[dict[str, Reason]] = {
     HEALTH: pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED,
@@ -101,6 +104,11 @@ def _update_health(
     verdict = health.evaluate(outcome, now.monotonic_s)
     if verdict.healthy:
         text = f"Health check: {outcome.text}"
+    elif check.plan.keeps_unhealthy and not health.is_kept:
+        text = (
+            f"Health check did not pass within health.grace ({duration_text(check.plan.grace_s)}); "
+            f"raise it if the program needs longer to start: {outcome.text}"
+        )
     else:
         text = (
             f"Health check failed ({health.failures} of {check.plan.failures} in a row): "
@@ -108,8 +116,11 @@ def _update_health(
         )
     if verdict.report:
         _report(s, task, HEALTH, text, now)
-    elif not verdict.healthy:
+    elif health.healthy is None:
         _report_grace_failure(s, task, check, outcome, now)
+    if health.is_kept and not health.healthy:
+        pause_s = min(check.plan.interval_s, _RECOVERY_INTERVAL_S)
+        check_schedule.schedule_probe(s, task, check, pause_s, now)
     if verdict.kill:
         task.unhealthy = text
         s.journal.task(task)

@@ -70,8 +70,9 @@ def start(s: AgentState, task: Task, now: Now) -> None:
         return
     for check in task.checks:
         if check.health is not None:
-            check.health.begin(now.monotonic_s)
-        schedule_probe(s, task, check, check.plan.delay_s, now)
+            check.health.begin(now.monotonic_s, task.status)
+        has_started = check.health is not None and check.health.is_kept
+        schedule_probe(s, task, check, 0.0 if has_started else check.plan.delay_s, now)
 
 
 def schedule_probe(s: AgentState, task: Task, check: Check, pause_s: float, now: Now) -> None:

@@ -63,11 +63,21 @@ def progressed(s: AgentState, container_id: str, progress: Progress, now: Now) -
     executor.sidecar_exits = shortened(progress.sidecar_exits, launch_waits.MAX_REASON_CHARS)
     launch_waits.set_reason(s, container_id, progress.wait_reason, now)
     for task in list(executor.tasks.values()):
+        executor.is_sidecar_down = (
+            bool(progress.sidecar_exits)
+            and progress.has_main_started
+            and not progress.has_main_ended
+            and progress.running_sidecars < len(task.info.sidecars)
+        )
         if progress.has_main_started and task.is_setting_up and not executor.terminating:
             s.report(task, pb.TASK_RUNNING, now)
             check_schedule.start(s, task, now)
         if progress.has_main_ended:
             command_tasks.main_ended(s, task, now)
+        elif executor.is_sidecar_down and not (task.status and task.status.sidecar_down):
+            # Report at once, or the instance could count as stable in the meantime. The return of
+            # the sidecar is reported by the timer, which limits the rate of these updates too.
+            launch_waits.on_timer(s, executor, now, is_urgent=True)
 
 
 def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:

@@ -32,7 +32,7 @@ def set_reason(s: AgentState, container_id: str, reason: str, now: Now) -> None:
         s.timers.set(("wait", container_id), now.monotonic_s + FIRST_REPORT_S)
 
 
-def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
+def on_timer(s: AgentState, executor: Executor, now: Now, *, is_urgent: bool = False) -> None:
     """Send a status update if a task's `wait_reason` or its sidecars' exits have changed."""
     for task in executor.tasks.values():
         if task.state not in (pb.TASK_STARTING, pb.TASK_RUNNING) or executor.terminating:
@@ -41,11 +41,13 @@ def on_timer(s: AgentState, executor: Executor, now: Now) -> None:
         # The new update replaces the previous one, so carry over any message about a failing health
         # check.
         reason = executor.wait_reason if task.state == pb.TASK_STARTING else last.wait_reason
-        failure = last.message if last.HasField("healthy") and not last.healthy else None
-        if (last.wait_reason, last.sidecar_exits) == (reason, executor.sidecar_exits):
+        is_failing = last.failed_probes or (last.HasField("healthy") and not last.healthy)
+        failure = last.message if is_failing else None
+        reported = last.wait_reason, last.sidecar_exits, last.sidecar_down
+        if reported == (reason, executor.sidecar_exits, executor.is_sidecar_down):
             continue
         # Skip the update while earlier updates are unacknowledged, so that they do not pile up for
         # a disconnected scheduler.
-        if not s.updates.waiting(task.key):
+        if is_urgent or not s.updates.waiting(task.key):
             s.report(task, task.state, now, message=failure, wait_reason=reason)
         s.timers.set(("wait", executor.container_id), now.monotonic_s + REPORT_INTERVAL_S)

@@ -143,6 +143,9 @@ def _send_known(
             status.wait_reason = latest.wait_reason
         if latest.sidecar_exits:
             status.sidecar_exits = latest.sidecar_exits
+            status.sidecar_down = latest.sidecar_down
+        if latest.failed_probes:
+            status.failed_probes = latest.failed_probes
         if latest.HasField("healthy"):
             status.healthy = latest.healthy
         if latest.HasField("check_status"):

@@ -12,7 +12,8 @@ from aiohttp.test_utils import RawTestServer
 from agent.checks.addresses import Addresses
 from agent.checks.prober import Prober
 from agent.core.state.effects import StartProbe
-from mesos_py.model.check_specs import HttpProbe, TcpProbe
+from mesos_py.builders.tasks import health_http
+from mesos_py.model.check_specs import HttpProbe, TcpProbe, health_plan
 
 HOST = "127.0.0.2"
 
@@ -68,3 +69,18 @@ async def test_name_yields_only_the_addresses_of_this_machine(monkeypatch):
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answers)
     monkeypatch.setattr("agent.checks.addresses._interface_addresses", lambda: ["192.0.2.2"])
     assert await Addresses().find("node1", ()) == ["192.0.2.2"]
+
+
+async def test_host_header_is_sent_also_after_a_redirect():
+    seen = []
+
+    async def record(request):
+        seen.append(request.headers["Host"])
+        return await handle(request)
+
+    async with RawTestServer(record) as server:
+        check = health_http(server.port, "/?to=/next")
+        check.host_header = "shop.test:8443"
+        assert (await outcome(health_plan("health", check).probe)).good
+
+    assert seen == ["shop.test:8443"] * 2

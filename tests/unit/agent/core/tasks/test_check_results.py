@@ -467,6 +467,27 @@ def test_agent_restart_resets_check_delay_grace_and_failure_count():
     assert world.kills() == []
 
 
+@pytest.mark.parametrize("earlier_failures", [0, 1, 2])
+def test_kept_task_is_not_killed_as_a_slow_start_after_an_agent_restart(earlier_failures):
+    world, health = AgentWorld(), tcp(failures=2, timeout_s=60)
+    health.keep_unhealthy = True
+    checked(world, health)
+    world.advance(2)
+    world.probed("t", True)
+    world.acknowledge_all("t")
+    fail(world, earlier_failures)
+    world.restart()
+    world.register()
+
+    for passes in [False] * 5 + [True]:
+        world.advance(5)
+        world.probed("t", passes)
+    world.acknowledge_all("t")
+
+    assert world.kills() == []
+    assert healths(world) == [True, False, True][earlier_failures:]
+
+
 def test_unhealthy_kill_reason_survives_an_agent_restart():
     world = AgentWorld()
     checked(world, tcp(failures=1, delay_s=5), grace_s=100)
