@@ -79,6 +79,28 @@ class SidecarContract:
         assert task["exit_code"] == 3
         assert "sidecar 'logs' exited with status 4" in task["message"]
 
+    @pytest.mark.parametrize(("code", "output"), [(0, ["main"]), (5, [])])
+    def test_step_can_use_a_sidecar_that_starts_before_it(self, host, code, output):
+        steps = [
+            {"name": "first", "command": "[ ! -e up ]"},
+            {"name": "migrate", "command": f"{awaiting('up')}; exit {code}"},
+        ]
+        apply(host, setup=steps, sidecars=[logger(before="migrate")], command="echo main")
+
+        task = ended(host)
+
+        assert (task["exit_code"], host.output(task)) == (code, [*output, "sidecar stopped"])
+
+    @pytest.mark.extended
+    def test_sidecar_that_keeps_exiting_fails_the_update(self, host):
+        apply(
+            host, type="service", sidecars=[logger(command="exit 4")], command=IDLE, kill_grace="1s"
+        )
+
+        until(lambda: host.status("pod")["update"]["state"] in ("failed", "complete"))
+
+        assert "sidecar 'logs' exited with status 4" in host.status("pod")["update"]["message"]
+
     def test_failed_step_fails_the_instance_with_its_name_and_code(self, host):
         steps = [{"name": "initdb", "command": "exit 5"}, {"name": "next", "command": "echo no"}]
         apply(host, setup=steps, sidecars=[logger()], command="echo no")

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import heapq
-import math
 from typing import Final
 
 from frameworks.jobs.core.control import (
     attempts,
     evictions,
     gangs,
+    health,
     notifications,
     returns,
     runs,
@@ -131,7 +131,7 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     _set_message(attempt, status)
     if status.HasField("idle_gpus"):
         notifications.on_idle(s, job, attempt, status.idle_gpus)
-    attempt.ready_since_s = min(attempt.ready_since_s, s.now_s) if attempt.ready else math.inf
+    health.on_status(s, job, attempt, status)
     attempt.was_ready |= attempt.ready
     if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):
         s.save(job, attempt)
@@ -150,14 +150,15 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
 def _set_message(attempt: Attempt, status: TaskStatus) -> None:
     """Set the message that `job status` shows for a live attempt."""
     attempt.wait_reason = shortened(status.wait_reason, MAX_MESSAGE)
+    is_well = attempt.ready and not status.failed_probes
     if attempt.wait_reason:
         attempt.message = attempt.wait_reason
     elif status.idle_gpus.message:
         attempt.message = shortened(status.idle_gpus.message, MAX_MESSAGE)
     elif attempt.paused:
         attempt.message = shortened(f"lends its CPUs {status.pause.message}".strip(), MAX_MESSAGE)
-    elif status.reason != TaskStatus.REASON_RECONCILIATION or attempt.ready:
-        attempt.message = "" if attempt.ready else shortened(status.message, MAX_MESSAGE)
+    elif status.reason != TaskStatus.REASON_RECONCILIATION or is_well:
+        attempt.message = "" if is_well else shortened(status.message, MAX_MESSAGE)
     if status.sidecar_exits not in attempt.message:
         parts = filter(None, (attempt.message, status.sidecar_exits))
         attempt.message = shortened("; ".join(parts), MAX_MESSAGE)

@@ -76,10 +76,15 @@ def _kill_when_drained(s: State, job: Job, attempt: Attempt) -> None:
     if s.now_s < attempt.kill_s:
         s.wake(job, attempt.kill_s)
     elif attempt.confirmed:
-        attempt.kill_sent = True
-        framework = s.frameworks[attempt.framework_id]
-        grace_s = min(spec.kill_grace_s, attempt.max_grace_s)
-        kill(framework, attempt.task_id, attempt.agent_id, grace_s, _stop_for(job, attempt))
+        send_kill(s, job, attempt)
+
+
+def send_kill(s: State, job: Job, attempt: Attempt) -> None:
+    """Kill a confirmed attempt with the job's stop signal and grace period."""
+    attempt.kill_sent = True
+    framework = s.frameworks[attempt.framework_id]
+    grace_s = min(job.version_of(attempt).spec.kill_grace_s, attempt.max_grace_s)
+    kill(framework, attempt.task_id, attempt.agent_id, grace_s, _stop_for(job, attempt))
 
 
 def _stop_for(job: Job, attempt: Attempt) -> KillPolicy.Stop:

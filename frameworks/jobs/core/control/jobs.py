@@ -6,6 +6,7 @@ from frameworks.jobs.core.control import (
     attempts,
     evictions,
     gangs,
+    health,
     returns,
     runs,
     service_ports,
@@ -42,6 +43,7 @@ def reconcile(
         runs.reconcile(s, job)
     else:
         services.reconcile(s, job, has_room, find_blocker)
+        health.restart_unhealthy(s, job)
     versions.prune(s, job)
     if not job.deleting and _has_expired(s, job):
         expire(s, job)

@@ -99,6 +99,7 @@ def _process(given: Process, version: Version) -> TaskProcess:
         command.ClearField("value")
         command.shell = False
     process = TaskProcess(name=given.name, command=command, kill_signal=given.kill_signal or "")
+    process.before = given.before
     if given.timeout_s is not None:
         process.timeout.nanoseconds = round(given.timeout_s * 1e9)
     if given.image is not None:

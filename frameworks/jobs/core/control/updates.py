@@ -8,7 +8,7 @@ from frameworks.jobs.core.control import dependencies, rollbacks, versions
 from frameworks.jobs.core.control.rollout import NO_AGENT
 from frameworks.jobs.core.control.successors import PREPARING
 from frameworks.jobs.core.spec.job import SYSTEM
-from frameworks.jobs.core.state.records import Job, Update
+from frameworks.jobs.core.state.records import Job, Update, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates import inputs
 from mesos_py.config.types import duration_text
@@ -67,6 +67,8 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
         update.best, update.progress_s = max(done, update.best), s.now_s
     if update.active and update.failures >= policy.failures:
         _fail(s, job, f"{update.failures} of the new tasks failed; the last: {update.message}")
+    elif update.active and (problem := _failing_sidecar(job)):
+        _fail(s, job, problem)
     elif not known:
         update.best = -1
     elif done >= goal and (indices or job.type != SYSTEM):
@@ -75,6 +77,30 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
         enter(s, job, "canary")
     elif update.active:
         _check_deadline(s, job, update, f"{done} of {goal} instances are updated")
+
+
+def _failing_sidecar(job: Job) -> str:
+    """Describe a new instance whose sidecars keep exiting, or return ""."""
+    limit, revision = job.spec.update.failures, job.current.revision
+    for each in job.attempts.values():
+        is_new = each.revision == revision and not (each.proven or each.stopping)
+        if is_new and each.sidecar_failures >= limit:
+            return f"a sidecar of instance {each.index} keeps exiting: {each.sidecar_exits}"
+    return ""
+
+
+def deadline_warnings(version: Version) -> list[str]:
+    """Warn if `update.deadline` cuts short the `health.grace` that a job file sets."""
+    health, policy = version.spec.task.health, version.spec.update
+    if health is None or "grace" not in version.document["health"]:
+        return []
+    if policy.deadline_s >= (needed_s := health.start_s + policy.stable_s):
+        return []
+    return [
+        f"update.deadline: an update fails after {duration_text(policy.deadline_s)}, but an "
+        f"instance that uses all of health.grace needs {duration_text(needed_s)} to become stable; "
+        "raise or remove the deadline"
+    ]
 
 
 def _awaits_exits(job: Job, update: Update) -> bool:
@@ -96,10 +122,14 @@ def _check_deadline(s: State, job: Job, update: Update, progress: str) -> None:
     if s.now_s < update.progress_s + deadline_s:
         s.wake(job, update.progress_s + deadline_s)
         return
-    unready = "pass their health check" if job.spec.task.health else "start"
+    health = job.spec.task.health
+    unready = "pass their health check" if health else "start"
     cause = update.message if update.failures else f"new instances did not {unready} in time"
-    new = (each for each in job.attempts.values() if each.revision == job.current.revision)
-    slow = next((a for a in new if a.message and not (a.ready or a.stopping)), None)
+    new = [each for each in job.attempts.values() if each.revision == job.current.revision]
+    if health and not update.failures and any(a.ran and a.healthy is None for a in new):
+        grace = duration_text(health.check.grace_period_seconds)
+        cause += f"; update.deadline ended before health.grace ({grace})"
+    slow = next((a for a in new if a.message and not (a.counts or a.stopping)), None)
     if slow is not None and not update.failures:
         cause += f"; instance {slow.index}: {slow.message}"
     if any(each.lost_s for each in job.attempts.values()):

@@ -43,6 +43,8 @@ MAX_PARENTS: Final = 32
 MAX_LABEL_BYTES: Final = 16 * 1024 * 1024
 
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
+# The time that the default `update.deadline` allows for a launch, before `health.grace` begins.
+_LAUNCH_S: Final = 180.0
 _SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
@@ -314,6 +316,9 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
         deadline_s=job_fields.duration("update.deadline", given.get("deadline", "10m"), 1),
         rollback=fields.boolean("update.rollback", given.get("rollback", True)),
     )
+    if task.health and "deadline" not in given:
+        needed_s = task.health.start_s + policy.stable_s + _LAUNCH_S
+        policy = replace(policy, deadline_s=max(policy.deadline_s, needed_s))
     if not (policy.surge or policy.unavailable or task.named_volumes):
         key, other = ("surge", "unavailable") if "surge" in given else ("unavailable", "surge")
         raise InvalidValue(f"update.{key}", 0, f"needs a positive update.{other}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,6 +12,7 @@ from frameworks.common import job_fields
 from mesos_py.builders.tasks import health_command, health_http, health_tcp
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
+from mesos_py.model.check_specs import host_header
 from mesos_py.v1.types_pb2 import HealthCheck
 
 MAX_PORTS: Final = 16
@@ -18,8 +20,12 @@ _PORT_NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _PORT_FIELDS: Final = ("name", "host", "container", "protocol", "service", "labels")
 _PROTOCOLS: Final = ("tcp", "udp", "tcp,udp")
 _PROBES: Final = ("http", "tcp", "command")
-_HTTP_FIELDS: Final = ("scheme", "follow_redirects")
-_TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "30s"}
+_HTTP_FIELDS: Final = ("scheme", "follow_redirects", "host")
+_TIMING: Final = {"delay": "1s", "interval": "5s", "timeout": "5s", "grace": "2m"}
+RESTART_AFTER_S: Final = 60.0
+# The highest value of `health.failures`. It replaces Marathon's `maxConsecutiveFailures` of 0,
+# which means never to kill the task.
+NEVER_KILL: Final = 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +57,14 @@ class Health(NamedTuple):
 
     check: HealthCheck
     port: int | None
+    # How long an instance may be unhealthy before the scheduler restarts it.
+    restart_after_s: float = RESTART_AFTER_S
+
+    @property
+    def start_s(self) -> float:
+        """The time by which a probe has seen an instance that starts within its grace period."""
+        check = self.check
+        return max(check.delay_seconds, check.grace_period_seconds) + check.interval_seconds
 
 
 def parse_ports(value: object) -> tuple[Port, ...]:
@@ -79,29 +93,44 @@ def _port(where: str, value: object) -> Port:
     return Port(name, host, container, protocol, service, labels)
 
 
-def parse_health(value: object, ports: Sequence[Port]) -> Health:
+def parse_health(value: object, ports: Sequence[Port], *, is_marathon: bool = False) -> Health:
     """Validate the `health` table."""
-    given = fields.table("health", value, (*_PROBES, "port", *_HTTP_FIELDS, *_TIMING, "failures"))
+    known = (*_PROBES, "port", *_HTTP_FIELDS, *_TIMING, "failures", "restart_after")
+    given = fields.table("health", value, known)
+    check, port = _check_and_port(given, ports)
+    # Marathon withdraws a task at its first failed probe, and kills it after `failures`.
+    if "restart_after" in given or not (is_marathon or check.consecutive_failures == NEVER_KILL):
+        check.keep_unhealthy = True
+    if "restart_after" not in given:
+        return Health(check, port)
+    if (wait := given["restart_after"]) == "never":
+        return Health(check, port, math.inf)
+    return Health(check, port, job_fields.duration("health.restart_after", wait))
+
+
+def _check_and_port(
+    given: Mapping[str, Any], ports: Sequence[Port]
+) -> tuple[HealthCheck, int | None]:
     if sum(probe in given for probe in _PROBES) != 1:
-        raise InvalidValue("health", value, "must have exactly one of http, tcp and command")
+        raise InvalidValue("health", given, "must have exactly one of http, tcp and command")
     timing: dict[str, Any] = {
         f"{key}_s": job_fields.duration(f"health.{key}", given.get(key, default))
         for key, default in _TIMING.items()
     }
-    timing["failures"] = fields.integer("health.failures", given.get("failures", 3), 1, 10**9)
+    timing["failures"] = fields.integer("health.failures", given.get("failures", 3), 1, NEVER_KILL)
     if "http" not in given:
         fields.refuse(given, _HTTP_FIELDS, "applies only with http", "health.")
     if "command" in given:
         fields.refuse(given, ("port",), "applies only with http or tcp", "health.")
         command = job_fields.command("health.command", given["command"])
-        return Health(health_command(command, **timing), None)
+        return health_command(command, **timing), None
     names = [port.name for port in ports]
     if not (usable := [port.name for port in ports if "tcp" in port.protocols]):
-        raise InvalidValue("health", value, "needs a TCP port in ports")
+        raise InvalidValue("health", given, "needs a TCP port in ports")
     position = names.index(fields.choice("health.port", given.get("port", usable[0]), *usable))
     check = _network_check(given, timing)
     check.try_host_address = True
-    return Health(check, position)
+    return check, position
 
 
 def _network_check(given: Mapping[str, Any], timing: Mapping[str, Any]) -> HealthCheck:
@@ -115,4 +144,6 @@ def _network_check(given: Mapping[str, Any], timing: Mapping[str, Any]) -> Healt
     check = health_http(1, path, scheme=scheme, **timing)
     if not fields.boolean("health.follow_redirects", given.get("follow_redirects", True)):
         check.accept_redirects = True
+    if "host" in given:
+        check.host_header = host_header("health.host", given["host"])
     return check

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from frameworks.common import job_fields
 from mesos_py.config import fields
-from mesos_py.model.sidecars import MAX_ENTRIES, check_names
+from mesos_py.model.sidecars import MAX_ENTRIES, check_before, check_names
 from mesos_py.model.stopping import stop_signal_name
 
 _ParseEnv: TypeAlias = Callable[[str, object], Mapping[str, str]]
@@ -25,6 +25,8 @@ class Process:
     image: str | None
     timeout_s: float | None
     kill_signal: str | None
+    # The step before which a sidecar starts, or "".
+    before: str = ""
 
 
 def parse_processes(
@@ -32,15 +34,17 @@ def parse_processes(
 ) -> tuple[tuple[Process, ...], tuple[Process, ...]]:
     """Read `setup` and `sidecars` from a job's table."""
     found = {
-        key: fields.items(key, job.get(key, []), MAX_ENTRIES, partial(_process, parse_env, own_key))
-        for key, own_key in (("setup", "timeout"), ("sidecars", "kill_signal"))
+        key: fields.items(key, job.get(key, []), MAX_ENTRIES, partial(_process, parse_env, own))
+        for key, own in (("setup", ["timeout"]), ("sidecars", ["kill_signal", "before"]))
     }
     check_names((f"{key}[{n}]", each.name) for key in found for n, each in enumerate(found[key]))
+    for number, each in enumerate(found["sidecars"]):
+        check_before(f"sidecars[{number}]", each.before, (step.name for step in found["setup"]))
     return found["setup"], found["sidecars"]
 
 
-def _process(parse_env: _ParseEnv, own_key: str, where: str, value: object) -> Process:
-    given = fields.table(where, value, ("name", "command", "env", "image", own_key))
+def _process(parse_env: _ParseEnv, own_keys: list[str], where: str, value: object) -> Process:
+    given = fields.table(where, value, ("name", "command", "env", "image", *own_keys))
     name = fields.name(f"{where}.name", given.get("name"))
     command = image = timeout_s = kill_signal = None
     if "image" in given:
@@ -52,4 +56,5 @@ def _process(parse_env: _ParseEnv, own_key: str, where: str, value: object) -> P
     if "kill_signal" in given:
         kill_signal = stop_signal_name(f"{where}.kill_signal", given["kill_signal"])
     env = parse_env(f"{where}.env", given.get("env", {}))
-    return Process(name, command, env, image, timeout_s, kill_signal)
+    before = fields.name(f"{where}.before", given["before"]) if "before" in given else ""
+    return Process(name, command, env, image, timeout_s, kill_signal, before)

@@ -229,7 +229,7 @@ _JOB: Final = _table(
         "ports": _listed(_PORT),
         "health": _table(
             _all(_duration, "delay interval timeout grace")
-            | {"follow_redirects": _boolean}
+            | {"follow_redirects": _boolean, "restart_after": _duration_or_never}
             | {"failures": _number, "tcp": _boolean, "scheme": _lower, "command": _each(_text)}
         ),
         "update": _table(

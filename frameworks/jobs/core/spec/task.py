@@ -10,7 +10,13 @@ from typing import Any, Final
 from frameworks.common import job_fields
 from frameworks.jobs.core.spec.files import Files, has_venv, parse_files, parse_outputs
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
-from frameworks.jobs.core.spec.network import Health, Port, parse_health, parse_ports
+from frameworks.jobs.core.spec.network import (
+    RESTART_AFTER_S,
+    Health,
+    Port,
+    parse_health,
+    parse_ports,
+)
 from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
 from frameworks.jobs.core.spec.sidecars import Process, parse_processes
@@ -81,6 +87,9 @@ class TaskSpec:
             "terminal": self.has_terminal,
             "venv": self.has_venv,
             "outputs": self.outputs,
+            "health.host": self.health and self.health.check.host_header,
+            "health.restart_after": self.health and self.health.restart_after_s != RESTART_AFTER_S,
+            "sidecars.before": any(each.before for each in self.sidecars),
         }
         return tuple(name for name, value in used.items() if value)
 
@@ -125,6 +134,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     ports = parse_ports(job.get("ports", []))
     network = _network(job, ports)
     env = parse_variables("env", job.get("env", {}), ports)
+    is_marathon = job.get("compat_env") == "marathon"
     setup, sidecars = parse_processes(job, partial(parse_variables, ports=ports))
     if "registry_config" in job:
         _check_registry_config(job["registry_config"])
@@ -151,7 +161,9 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         templates=_templates(job, ports),
         expands_variables=fields.boolean("expand_variables", job.get("expand_variables", False)),
         ports=ports,
-        health=parse_health(job["health"], ports) if "health" in job else None,
+        health=parse_health(job["health"], ports, is_marathon=is_marathon)
+        if "health" in job
+        else None,
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
         gang=parse_gang(job.get("gang", False), network),

@@ -240,7 +240,7 @@ class Attempt:
     # unreachable agents.
     attributes: dict[str, str] | None = None
     ran: bool = False
-    # The latest health check result, or None before the first. Always True without a health check.
+    # The health check's verdict, or None before the first. Always True without a health check.
     healthy: bool | None = None
     was_ready: bool = False
     # Whether the task has been ready for the job's `stable_for` period.
@@ -258,6 +258,7 @@ class Attempt:
     # Whether the task must be replaced because the output of a template has changed.
     outdated: bool = field(default=False, metadata=FORMAT_5)
     # The failure message and cause that were set through the submission's "note" action.
+    # For a service, `note` says why the scheduler is killing an unhealthy instance.
     note: str = field(default="", metadata=FORMAT_5)
     note_cause: str = field(default="", metadata={"format": 6})
     # The time limit that replaces the job's `timeout` after an extension, or 0.
@@ -282,7 +283,13 @@ class Attempt:
     confirmed: bool = field(default=False, init=False)
     # The latest TaskState that the master or agent reported.
     reported: int | None = field(default=None, init=False)
+    # Since when the task has been ready without a sign of trouble (see `control.health`).
     ready_since_s: float = field(default=math.inf, init=False)
+    # Since when the agent has kept the task running although it is unhealthy.
+    unhealthy_since_s: float = field(default=math.inf, init=False)
+    # The latest report of the sidecars' exits, and how many reports count against an update.
+    sidecar_exits: str = field(default="", init=False)
+    sidecar_failures: int = field(default=0, init=False)
     # The scheduling round in which the task left service discovery, and the time to kill the task.
     stopped_round: int = field(default=-1, init=False)
     kill_s: float | None = field(default=None, init=False)

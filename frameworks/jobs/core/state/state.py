@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -234,7 +235,7 @@ class State:
     def remind(self, kind: str, name: str, at_s: float) -> None:
         """Set a timer, unless it is already set to an earlier time."""
         current_s = self.timers.at_s((kind, name))
-        if current_s is None or at_s < current_s:
+        if at_s < (math.inf if current_s is None else current_s):
             self.timers.set((kind, name), at_s)
 
     def new_task_id(self, job: Job, run: int, index: int) -> str:

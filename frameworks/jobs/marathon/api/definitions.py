@@ -11,13 +11,12 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.api import access
 from frameworks.jobs.core.control.compat_env import timestamp
 from frameworks.jobs.core.spec import JobSpec
-from frameworks.jobs.core.spec.network import Health
+from frameworks.jobs.core.spec.network import NEVER_KILL, Health
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.marathon.api.calls import Call, Json, Refusal
 from frameworks.jobs.marathon.convert import volumes
 from frameworks.jobs.marathon.convert.apps import read_app, strategy_of
-from frameworks.jobs.marathon.convert.health import NEVER_KILL
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.errors import shown
 from mesos_py.v1.types_pb2 import Volume

@@ -104,6 +104,11 @@ def _rebased(document: Json, before: Json, after: Json, proportional: bool) -> J
             changed.add("network")
     result = {key: value for key, value in document.items() if key in after or key not in changed}
     result |= {key: value for key, value in after.items() if key in changed}
+    if check := result.get("health"):
+        kept = ("restart_after", "host") if "http" in check else ("restart_after",)
+        result["health"] = check | {
+            k: v for k, v in document.get("health", {}).items() if k in kept
+        }
     own, new = document.get("update", {}), after.get("update", {})
     # Overwrite an `update` setting only if it still has the value converted from the old app, so
     # that custom values survive. Overwrite `surge` and `unavailable` only if `proportional` is

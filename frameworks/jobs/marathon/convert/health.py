@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from frameworks.jobs.core.spec.network import NEVER_KILL
 from frameworks.jobs.marathon.convert.ports import PORT
 from frameworks.jobs.marathon.convert.report import Report
 from frameworks.jobs.marathon.convert.schema import (
@@ -21,9 +22,6 @@ from frameworks.jobs.marathon.convert.schema import (
 from frameworks.jobs.marathon.convert.tasks import SECONDS, duration
 from mesos_py.errors import InvalidValue
 
-# The highest failure count that a job allows. It replaces Marathon's `maxConsecutiveFailures` of 0,
-# which means never to kill the task.
-NEVER_KILL: Final = 10**9
 _DEFAULT_DELAY_S: Final = 15
 # Marathon runs checks with these protocols itself. It ignores `delaySeconds`, and runs the first
 # check after at most 5 s.

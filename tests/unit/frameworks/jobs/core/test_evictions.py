@@ -73,7 +73,7 @@ def test_last_instance_waits_for_its_successor_if_surge_allows_one():
 
 
 def test_drain_stops_an_unready_instance_first():
-    world = deployed(instances=2, health={"http": "/", "interval": "1s", "failures": 1000})
+    world = deployed(instances=2, health={"http": "/", "interval": "1s", "restart_after": "never"})
     healthy, sick = world.alive()
     sick.sick = True
     world.until(lambda: world.status()["ready"] == 1)

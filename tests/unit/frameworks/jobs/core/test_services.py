@@ -92,11 +92,11 @@ def test_unhealthy_instance_leaves_discovery_and_is_replaced():
     sick = world.alive()[0]
 
     sick.sick = True
-    world.run_for(6)
+    world.run_for(16)
     assert sick.alive
     assert [each["index"] for each in world.endpoints()] == [1]
 
-    world.run_for(20)
+    world.run_for(70)
     assert not sick.alive
     assert (len(world.endpoints()), world.status()["failures"]) == (2, 1)
 

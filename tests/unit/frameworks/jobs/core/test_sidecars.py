@@ -38,6 +38,7 @@ def host(world):
         ({"setup": [STEP | {"env": {"MESOS_PY_JOB": "x"}}]}, "setup[0].env"),
         ({"sidecars": [SIDECAR | {"kill_signal": "NO"}]}, "sidecars[0].kill_signal"),
         ({"image": "app", "docker": {"privileged": True}}, "docker.privileged"),
+        ({"sidecars": [SIDECAR | {"before": "absent"}]}, "sidecars[0].before"),
         ({"registry_config": "config.json"}, "registry_config"),
     ],
 )
@@ -137,3 +138,40 @@ def test_status_shows_both_a_failing_health_check_and_a_sidecar_crash(world, hos
     world.until(lambda: "crashed" in world.status()["tasks"][0]["message"])
 
     assert "has not passed yet" in world.status()["tasks"][0]["message"]
+
+
+@pytest.mark.parametrize(("exits", "outcome"), [(1, "complete"), (3, "rolled_back")])
+def test_update_fails_only_if_a_sidecar_keeps_exiting(world, host, exits, outcome):
+    world.deploy(service())
+    [old] = world.alive()
+    world.apply(POD)
+    world.run_for(5)
+    host.report_progress(has_main_started=True, running_sidecars=1)
+
+    for number in range(exits):
+        host.report_progress(has_main_started=True, sidecar_exits=f"exit {number}")
+        world.run_for(20)
+        assert old.serving
+    host.report_progress(has_main_started=True, sidecar_exits=f"exit {number}", running_sidecars=1)
+
+    assert world.finish_update() == outcome
+
+
+def test_sidecar_exits_before_the_server_is_ready_do_not_fail_the_update(world, host):
+    world.apply(POD | HTTP | {"command": "v1 healthy_s=70"})
+    for number in range(6):
+        world.run_for(10)
+        host.report_progress(has_main_started=True, sidecar_exits=f"exit {number}")
+    world.run_for(30)
+
+    host.report_progress(has_main_started=True, sidecar_exits="exit 5", running_sidecars=1)
+
+    assert world.finish_update() == "complete"
+
+
+def test_early_sidecar_waits_for_an_agent_that_supports_it(world, host):
+    host.advertise_features("setup", "sidecars")
+    world.apply(POD | {"sidecars": [SIDECAR | {"before": "init"}]})
+
+    world.until(lambda: "no support for sidecars.before" in world.wait_reason())
+    assert not world.launches()

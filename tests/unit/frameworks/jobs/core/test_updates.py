@@ -235,7 +235,7 @@ def test_newest_apply_supersedes_a_running_update():
 
 
 def test_unready_instances_are_replaced_first():
-    world = deployed(health={"http": "/", "failures": 100})
+    world = deployed(health={"http": "/", "failures": 1, "restart_after": "never"})
     world.alive()[1].sick = True
     world.run_for(6)
 
