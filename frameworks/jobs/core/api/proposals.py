@@ -14,7 +14,7 @@ from frameworks.jobs.core.api import (
     mounts,
     routing_labels,
 )
-from frameworks.jobs.core.control import notifications, rights, service_ports
+from frameworks.jobs.core.control import notifications, rights, service_ports, updates
 from frameworks.jobs.core.placement import adoption, ranks, repeats
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import JobSpec, template_variables
@@ -113,6 +113,7 @@ def check(
         raise Conflict(f"name: {spec.name!r}: the owner already has the job {twin.name!r}")
     warnings = definitions.check_after(s, version, pending)
     warnings += service_ports.check(s, job, version, pending) + mounts.warnings(s, version)
+    warnings += updates.deadline_warnings(version)
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     warnings += fixed_ports.warnings(s, job, version)
     if changes.is_current(job, version):
