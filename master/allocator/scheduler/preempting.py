@@ -17,6 +17,7 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.victims import Budget, Choice, Search, total_price
 from master.allocator.scheduler.waits import Wait
+from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 from mesos_py.victims import VictimPolicy
 
 # In a large cluster, a search for victims samples _SAMPLE_SIZE agents. One scheduling pass takes at
@@ -212,11 +213,13 @@ class Preemptor:
             return ()
         if verdict.is_entitled and len(survey.agent_ids) < mask.bit_count():
             self.budget.is_exceeded = True
+        role, user = wait.contender.owner
         if (
             wait.need.priority > 0
             or wait in policy.displaced
             or policy.options.preempt
-            or wait.contender.owner in survey.yielding
+            or (role, user) in survey.yielding
+            or (OTHER_DEFAULT_ROLE.get(role), user) in survey.yielding
             or ("gpus" in wait.size and any(each.is_idle for each in survey.examples.values()))
         ):
             return survey.agent_ids

@@ -35,6 +35,7 @@ from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import CHEAP_S, Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
+from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 
 # The reasons for preemption that apply even if the waiting work exceeds its fair share.
 _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.DRAIN, Cause.IDLE)
@@ -65,6 +66,12 @@ def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: b
 def _exceeds_share(nodes: Sequence[Node], names: Collection[str]) -> bool:
     """Return whether all nodes of a share-tree path have too much of one of the resources."""
     return any(all(node.excess(name) for node in nodes) for name in names)
+
+
+def _is_split_user(one: Node, other: Node) -> bool:
+    """Return whether two user nodes stand for one person in the two default roles."""
+    role = OTHER_DEFAULT_ROLE.get(one.key.role)
+    return role == other.key.role and one.key._replace(role=other.key.role) == other.key
 
 
 class Right(NamedTuple):
@@ -162,6 +169,9 @@ class Claim:
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
         is_same_user, rivals = mine[-2] is theirs[-2], rivals_of(mine, theirs)
+        is_ranked = task.unit.priority != wait.need.priority and _is_split_user(
+            mine[-2], theirs[-2]
+        )
         mine, theirs = mine[rivals], theirs[rivals]
         held = task.resources.scalars
         if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
@@ -177,6 +187,10 @@ class Claim:
             # task's framework could thus preempt the replacement at once, so spare the task.
             self.obstacles.add("guaranteed")
             return None
+        if is_ranked:
+            # Priority decides in both directions. Otherwise the victim could win the resources
+            # back for the fair share of its role.
+            return self._own_work(unit, pool, None)
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
         is_over = unit.rank < wait.rank if is_same_user else _exceeds_share(theirs, lacking)

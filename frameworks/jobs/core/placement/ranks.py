@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator
 
 from frameworks.jobs.core.control import dependencies
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.spec.volume import DEFAULT_ROLE
 from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Account, Job, Rank, Version
 from frameworks.jobs.core.state.state import State
+from mesos_py.model.default_roles import VOLUME_ROLE
 
 
 def rank_of(job: Job) -> Rank:
@@ -77,24 +77,25 @@ def _capped(s: State, job: Job, rank: Rank) -> Rank:
 
 
 def describe_split(s: State, version: Version, inherited: Rank | None = None) -> str:
-    """Return a warning if different roles keep a job from preempting its owner's batch jobs.
+    """Return a warning if different roles keep a service from overtaking its owner's batch jobs.
 
-    Disk cannot be reserved for the role "*", so jobs that create volumes run in DEFAULT_ROLE
-    instead. An owner's jobs can thus end up in two roles, and the master compares priorities only
-    within one role.
+    Disk cannot be reserved for the role "*", so jobs that create volumes run in VOLUME_ROLE
+    instead. An owner's jobs can thus end up in two roles, and the master compares only priorities
+    across these roles. At equal priority, a service does not go first.
     """
-    spec, roles = version.spec, {"*", DEFAULT_ROLE}
+    spec, roles = version.spec, {"*", VOLUME_ROLE}
     rank = inherited or Rank(spec.priority, spec.type != BATCH)
     across = (e for e in s.frameworks.values() if {e.account.role, version.role} == roles)
     own = (each for each in across if _have_same_owner(each.account, version.account))
     for job in dict.fromkeys(job for each in own for job in each.tasks.values()):
         is_rival = job.type == BATCH and job.spec.name not in (spec.name, *spec.after)
-        if is_rival and job.current.role != version.role and rank_of(job) < rank:
+        is_tied = rank.is_service and rank_of(job) == Rank(rank.priority, False)
+        if is_rival and is_tied and job.current.role != version.role:
             return (
                 f"role: this job in role {version.role!r} has no precedence over your batch job "
                 f"{job.name!r} in role {job.current.role!r}, so it may wait for hours on a full "
-                f"cluster; a job that declares a volume cannot use role '*', so write "
-                f'role = "{DEFAULT_ROLE}" in your other jobs too, which restarts them'
+                f"cluster; give this job a higher priority to preempt the batch job, or write "
+                f'role = "{VOLUME_ROLE}" in your other jobs too, which restarts them'
             )
     return ""
 

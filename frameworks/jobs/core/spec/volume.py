@@ -14,14 +14,13 @@ from mesos_py.builders import containers
 from mesos_py.config import fields
 from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidValue
+from mesos_py.model.default_roles import VOLUME_ROLE
 from mesos_py.resources.scalars import to_milli
 
 INDEX: Final = "{index}"
 # The most volumes that the scheduler records for one owner.
 MAX_VOLUMES: Final = 2000
 _MAX_PER_TASK: Final = 8
-# Jobs that create volumes use this role instead of "*", because disk cannot be reserved for "*".
-DEFAULT_ROLE: Final = "volumes"
 
 
 class Volume(NamedTuple):
@@ -78,7 +77,7 @@ def _volume(where: str, value: object, job: Mapping[str, Any]) -> Volume:
         reason = 'is required with volume.size, as in path = "data"'
         raise InvalidValue(f"{where}.path", None, reason)
     if job.get("role") == "*":
-        reason = f'cannot have volumes; remove the field, or write role = "{DEFAULT_ROLE}"'
+        reason = f'cannot have volumes; remove the field, or write role = "{VOLUME_ROLE}"'
         raise InvalidValue("role", "*", reason)
     size_milli = _size_milli(f"{where}.size", given["size"], job)
     return Volume(pattern, str(PurePosixPath(path)), size_milli)
@@ -94,5 +93,5 @@ def _size_milli(where: str, value: object, job: Mapping[str, Any]) -> int:
 
 
 def role_for(volumes: Iterable[Volume], role: str) -> str:
-    """Return `role`, or DEFAULT_ROLE if the role is "*" and the job creates a volume."""
-    return DEFAULT_ROLE if role == "*" and any(each.size_milli for each in volumes) else role
+    """Return `role`, or VOLUME_ROLE if the role is "*" and the job creates a volume."""
+    return VOLUME_ROLE if role == "*" and any(each.size_milli for each in volumes) else role

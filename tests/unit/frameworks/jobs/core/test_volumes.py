@@ -319,3 +319,44 @@ def test_invalid_volume_in_a_list_is_named_by_its_position(second, field):
     with pytest.raises(InvalidValue) as raised:
         World(0).apply(service(volume=[volume(), volume(**second)]))
     assert raised.value.field == f"volume[1].{field}"
+
+
+def full_cluster(**fields):
+    world = World(1)
+    world.apply(batch(command="run_s=200000", instances=50, **fields))
+    world.run_for(600)
+    return world, world.alive()
+
+
+@pytest.mark.parametrize("cpus", [1, 3])
+@pytest.mark.parametrize(("low", "high"), [(0, 100), (-1, 0)])
+@pytest.mark.parametrize(("role", "job"), [("*", db()), ("volumes", service("db"))])
+def test_priority_preempts_own_work_in_the_other_default_role(role, job, low, high, cpus):
+    world, tasks = full_cluster(role=role, priority=low)
+
+    assert not world.apply(job | {"priority": high, "cpus": cpus})["warnings"]
+    world.run_for(60)
+
+    assert len(world.alive("db")) == 1
+    assert sum(each.alive for each in tasks) == 4 - cpus
+
+
+def test_batch_job_does_not_preempt_its_owners_higher_priority_database_for_a_fair_share():
+    world = World(1)
+    world.deploy(db(priority=100, instances=4, update={"unavailable": 3}))
+    instances = world.alive()
+
+    world.apply(batch(command="run_s=200000", instances=50))
+    world.run_for(120)
+
+    assert world.alive() == instances
+
+
+@pytest.mark.parametrize("fields", [{"user": "bob"}, {"role": "shop"}])
+def test_priority_of_a_database_spares_other_users_and_other_roles(fields):
+    world, tasks = full_cluster(**fields)
+
+    world.apply(db(priority=100))
+    world.run_for(120)
+
+    assert world.alive() == tasks
