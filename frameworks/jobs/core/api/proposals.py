@@ -13,6 +13,7 @@ from frameworks.jobs.core.api import (
     fixed_ports,
     mounts,
     routing_labels,
+    volumes,
 )
 from frameworks.jobs.core.control import notifications, rights, service_ports, updates
 from frameworks.jobs.core.placement import adoption, ranks, repeats
@@ -116,11 +117,20 @@ def check(
     warnings += updates.deadline_warnings(version)
     warnings += routing_labels.collisions(s, job, version) + [NOT_DURABLE] * (not scheduler.durable)
     warnings += fixed_ports.warnings(s, job, version)
+    warnings += volume_obstacles(s, caller, job, version)
     if changes.is_current(job, version):
         return Proposal(job, version, warnings, 0)
     warnings += advice(scheduler, version)
     access.require_space(s, job, version, pending)
     return Proposal(job, version, warnings, access.growth(s, job, version))
+
+
+def volume_obstacles(s: State, caller: Caller, job: Job, version: Version) -> list[str]:
+    """Warn about volumes that are out of reach, naming only the jobs that the caller may see."""
+    if not version.spec.task.volumes:
+        return []
+    others = (each for each in access.visible_jobs(s, caller) if each is not job)
+    return volumes.obstacles(s, version, others)
 
 
 def advice(scheduler: JobScheduler, version: Version) -> list[str]:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from frameworks.jobs.core.placement import volumes
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.volume import MAX_VOLUMES, Volume
 from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
@@ -14,6 +15,7 @@ from frameworks.jobs.core.state.volumes import Location
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.policy import is_under
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
@@ -40,6 +42,57 @@ def check(s: State, version: Version) -> None:
     for volume_id in _declared(version):
         if problem := volumes.conflict(s, version, volume_id):
             raise InvalidValue("volume.id", volume_id, problem)
+
+
+def obstacles(s: State, version: Version, others: Iterable[Job]) -> list[str]:
+    """Return warnings about volumes that a version, or one of `others`, would wait for forever.
+
+    Sharing a service's volume is not an error, because the owner may stop the service for a backup.
+    """
+    ids = _ids(version)
+    shared = (_describe_sharing(version, ids, each) for each in others if _wants_volumes(each))
+    return _limited(list(filter(None, shared))) + _limited(list(_in_other_roles(s, version, ids)))
+
+
+def _ids(version: Version) -> set[str]:
+    indices = range(min(version.spec.instances, MAX_VOLUMES))
+    return {each.id_for(index) for each in version.spec.task.volumes for index in indices}
+
+
+def _wants_volumes(job: Job) -> bool:
+    """Return whether a job with volumes runs permanently or repeatedly."""
+    if job.stopped or job.spec.paused or not job.spec.task.volumes:
+        return False
+    return job.type != BATCH or job.current.has_trigger
+
+
+def _describe_sharing(version: Version, ids: set[str], other: Job) -> str:
+    theirs = other.current
+    # Batch jobs take turns, because their tasks end.
+    if version.spec.type == other.type == BATCH:
+        return ""
+    is_related = is_under(version.role, theirs.role) or is_under(theirs.role, version.role)
+    # A job in "*" has no volumes of its own, so the job must mean its owner's volume.
+    lacks_role = version.role == "*" and version.owner == theirs.owner
+    if not ((is_related or lacks_role) and (shared := ids & _ids(theirs))):
+        return ""
+    holder, waiter = f"job {other.name!r}", "this job"
+    if other.type == BATCH:
+        holder, waiter = waiter, holder
+    return (
+        f"volume: {min(shared)!r} serves one task at a time, so {waiter} cannot run until "
+        f"{holder} is stopped; to back up a running service, connect to its port or add a sidecar"
+    )
+
+
+def _in_other_roles(s: State, version: Version, ids: set[str]) -> Iterator[str]:
+    for volume_id in sorted(ids):
+        own = [each for each in s.volumes.with_id(volume_id) if each.owner == version.owner]
+        if own and not any(each.serves(version.role) for each in own):
+            yield (
+                f"volume: {volume_id!r} belongs to role {own[0].role!r}, but this job has role "
+                f'{version.role!r}; to use that volume, set role = "{own[0].role}"'
+            )
 
 
 def consequences(s: State, job: Job, new: Version) -> list[str]:

@@ -73,6 +73,7 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     shared_files.mark(version)
     submission = _record(s, caller, body, name, job, version)
     warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
+    warnings += proposals.volume_obstacles(s, caller, job, version)
     warnings += [proposals.NOT_DURABLE] * (not scheduler.durable)
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)

@@ -360,3 +360,51 @@ def test_priority_of_a_database_spares_other_users_and_other_roles(fields):
     world.run_for(120)
 
     assert world.alive() == tasks
+
+
+BACKUP = batch("backup", volume=volume(), schedule={"every": "600s"})
+BLOCKED = "'db-0' serves one task at a time, so this job cannot run until job 'db' is stopped"
+
+
+@pytest.mark.parametrize(
+    "job", [BACKUP, BACKUP | {"volume": "db-0", "role": "volumes/nightly"}, db(name="twin")]
+)
+def test_job_that_names_a_services_volume_gets_a_warning_on_every_apply(job):
+    world, _ = deployed()
+    for dry_run in (False, False, True):
+        [warning] = world.apply(job, dry_run=dry_run)["warnings"]
+        assert BLOCKED in warning
+        world.run_for(601)
+
+
+def test_submission_that_names_a_services_volume_gets_a_warning():
+    world, _ = deployed()
+    reply = world.request("POST", "/submissions", {"job": batch(volume=volume())})
+    assert BLOCKED in str(reply["warnings"])
+
+
+def test_service_that_takes_a_scheduled_jobs_volume_gets_a_warning():
+    world = World()
+    world.apply(BACKUP)
+    [warning] = world.apply(db())["warnings"]
+    assert "job 'backup' cannot run until this job is stopped" in warning
+
+
+def test_backup_without_the_volumes_role_runs_after_following_both_warnings():
+    world, _ = deployed()
+    blocked, role = world.apply(BACKUP | {"volume": "db-0"})["warnings"]
+    assert BLOCKED in blocked
+    assert 'set role = "volumes"' in role
+
+    world.post("db", "stop")
+    assert not world.apply(BACKUP | {"volume": "db-0", "role": "volumes"})["warnings"]
+    world.run_for(700)
+    assert [run["state"] for run in world.runs("backup")] == ["succeeded"]
+
+
+def test_jobs_that_take_turns_on_a_volume_get_no_warning():
+    world = World()
+    for name in ("restore", "migrate"):
+        assert not world.apply(batch(name, volume=volume()))["warnings"]
+    assert not world.apply(db(after=["restore", "migrate"]))["warnings"]
+    assert world.finish_update("db") == "complete"
