@@ -81,10 +81,13 @@ for _each in (executing.command, channels.command, *submission_commands.ALL, *co
 @click.argument("file", type=click.Path(readable=False, allow_dash=True))
 @click.option("--dry-run", is_flag=True, help="Only show what would change, restart or not fit.")
 @click.option("--owner", metavar="PRINCIPAL", help="Change the existing jobs of this owner.")
+@click.option("--keep-instances", is_flag=True, help="Do not scale existing services.")
 @wait_options()
 @if_version_option
 @with_session
-def apply(session: Session, file: str, dry_run: bool, owner: str | None) -> int:
+def apply(
+    session: Session, file: str, dry_run: bool, owner: str | None, keep_instances: bool
+) -> int:
     """Create or update jobs from TOML.
 
     \b
@@ -110,6 +113,8 @@ def apply(session: Session, file: str, dry_run: bool, owner: str | None) -> int:
     requests = job_file.read_requests(file)
     for body, _, _ in requests:
         body["owner"] = owner
+        if keep_instances:  # Older masters refuse the key.
+            body["keep_instances"] = True
         if unread := job_file.unread_sources(body):
             name = body["job"]["name"] + (f"@{owner}" if owner else "")
             job_file.check_sources(unread, _stored_job(session, name))

@@ -30,6 +30,7 @@ class JobCalls(DefinitionCalls):
         dry_run: bool = False,
         if_version: int | None = None,
         owner: str | None = None,
+        keep_instances: bool = False,
     ) -> Change:
         """Create or update a job, and send the local files and secrets that it names.
 
@@ -40,10 +41,13 @@ class JobCalls(DefinitionCalls):
             dry_run: Report the change without making it.
             if_version: Raise Conflict unless the job is at this version. 0 means a new job.
             owner: Change this principal's existing job, if several jobs have the name.
+            keep_instances: Keep the instance count of an existing service, whatever `job` says.
         """
         from frameworks.jobs.cli import job_file
 
         request = request_of(job, secret_env, secret_files, is_submission=False)
+        if keep_instances:  # Older masters refuse the key.
+            request.body["keep_instances"] = True
         if unread := job_file.unread_sources(request.body):
             try:
                 stored = self.export(request.body["job"]["name"] + (f"@{owner}" if owner else ""))

@@ -11,7 +11,7 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.control.dependencies import find_parent, gates_of
 from frameworks.jobs.core.spec import JobSpec, templates
 from frameworks.jobs.core.spec.files import DIGEST_FIELD, has_files
-from frameworks.jobs.core.spec.job import BATCH, parse_job, parse_role
+from frameworks.jobs.core.spec.job import BATCH, SERVICE, parse_job, parse_role
 from frameworks.jobs.core.spec.volume import role_for
 from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, Version
@@ -86,6 +86,26 @@ def sized(
         amounts = job.current.document
     added = {n: amounts[n] for n in ("cpus", "mem") if n in amounts and n not in document}
     return document | added, parse_job(document | added) if added else spec
+
+
+def counted(
+    body: Mapping[str, Any], document: dict[str, Any], spec: JobSpec, job: Job | None
+) -> tuple[dict[str, Any], JobSpec]:
+    """Keep a service's instance count if the request asks for that, or if `instances` is absent."""
+    is_asked = fields.boolean("keep_instances", body.get("keep_instances", False))
+    if job is None or job.type != SERVICE:
+        return document, spec
+    count = job.spec.instances
+    # By default, an apply starts a service that was scaled to zero, as it starts a stopped service.
+    is_implied = "instances" not in document and count > 0
+    if count == spec.instances or not (is_asked or is_implied):
+        return document, spec
+    document = document | {"instances": count}
+    try:
+        return document, parse_job(document)
+    except InvalidValue as error:
+        reason = f"{error.reason} (the service keeps its {count} instances)"
+        raise InvalidValue(error.field, error.value, reason) from None
 
 
 def _defaults(body: Mapping[str, Any], old: Version | None, author: str | None) -> dict[str, Any]:

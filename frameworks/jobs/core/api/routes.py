@@ -83,8 +83,8 @@ def handle(
         return _of_type(s, caller, query_of(query, "type")["type"]) if query else _list(s, caller)
     query_of(query)
     if (method, path) == ("POST", "/jobs"):
-        given = body_of(body, "job", "secrets", "defaults", "dry_run", "files_user", "owner")
-        return _apply(scheduler, caller, given)
+        keys = "job", "secrets", "defaults", "dry_run", "files_user", "owner", "keep_instances"
+        return _apply(scheduler, caller, body_of(body, *keys))
     if (method, path) == ("GET", "/queue") and caller is UNRESTRICTED:
         return queue.listing(s)
     if (method, path) == ("GET", "/volumes"):
@@ -181,6 +181,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     name = _applied_name(s, caller, spec.name, body)
     existing, job = s.jobs.get(name), proposals.job_for(s, caller, spec, name)
     document, spec = definitions.sized(s, body, document, spec, existing)
+    document, spec = definitions.counted(body, document, spec, existing)
     body = body | {"job": document}
     if not is_dry and (repeated := _repeated(job, body)):
         return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}

@@ -49,6 +49,12 @@ def test_dry_run_and_stale_version_change_nothing(apply, cli):
     assert cli("job", "status", "--json").json["jobs"][0]["version"] == 1
 
 
+def test_keep_instances_uses_the_files_count_only_for_a_new_service(apply, cli):
+    for count in (2, 5):
+        assert apply(f"instances = {count}", "--keep-instances").code == 0
+        assert "instances = 2" in cli("job", "export", "a").out
+
+
 def test_changes_appear_in_the_history(apply, cli):
     apply()
     for words in ("scale a 0", "restart a", "rollback a --version 1", "stop a --wait", "start a"):

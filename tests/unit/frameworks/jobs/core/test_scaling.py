@@ -2,9 +2,10 @@
 
 import pytest
 
+from mesos_py.errors import InvalidValue
 from tests.kit.job_world.marathon import CHECKED, Marathon, app
 from tests.kit.job_world.planned import PlannedWorld
-from tests.kit.job_world.world import HTTP, batch, service
+from tests.kit.job_world.world import HTTP, World, batch, service
 
 pytestmark = pytest.mark.long
 
@@ -175,3 +176,44 @@ def test_broken_marathon_deployment_with_a_lower_count_keeps_the_surplus_instanc
     world.finish_update()
 
     assert world.alive() == stable
+
+
+def scaled(count):
+    world = World()
+    world.deploy(service())
+    world.post("web", "scale", instances=count)
+    world.run_for(30)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("before", "fields", "keep", "after"),
+    [
+        (6, {}, False, 6),
+        (6, {"instances": 1}, False, 1),
+        (6, {"instances": 2}, True, 6),
+        (0, {}, False, 1),
+        (0, {}, True, 0),
+    ],
+)
+def test_apply_keeps_the_count_if_omitted_or_on_request(before, fields, keep, after):
+    world = scaled(before)
+    assert world.deploy(service(command="v2", **fields), keep_instances=keep) == "complete"
+    world.run_for(30)
+    assert len(world.alive()) == after
+
+
+def test_file_without_instances_is_unchanged_after_scaling():
+    assert not scaled(6).apply(service())["changed"]
+
+
+def test_error_that_the_kept_count_causes_names_the_count():
+    with pytest.raises(InvalidValue, match=r"needs \{index\}.*keeps its 6 instances"):
+        scaled(6).apply(service(volume="db"))
+
+
+def test_batch_job_without_instances_has_one_index():
+    world = World()
+    world.apply(batch(instances=3))
+    world.apply(batch(), keep_instances=True)
+    assert [run["instances"] for run in world.runs()] == [3, 1]
