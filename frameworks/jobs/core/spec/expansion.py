@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from string import Template
 from typing import Any, Final
@@ -12,6 +13,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import CommandInfo, TaskInfo
 
 MAX_REFERENCES: Final = 1000
+_BRACED: Final = re.compile(r"\$\{[A-Z][^${}]*\}")
 _COMMON: Final = ("HOST", "MESOS_PY_JOB", "MESOS_PY_INSTANCE")
 _BATCH: Final = ("MESOS_PY_INSTANCES", "MESOS_PY_RUN", "MESOS_PY_ATTEMPT")
 
@@ -37,12 +39,20 @@ def check(job: Mapping[str, Any], task: TaskSpec) -> None:
 
 def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:
     """Yield warnings about `$NAME` references that stay literal without `expand_variables`."""
-    known = () if "expand_variables" in job else names(job, task)
+    if "expand_variables" in job:
+        return
+    known = names(job, task)
     for where, text in _texts(job):
-        found = [name for name in Template(text).get_identifiers() if name in known]
         # Text with spaces is probably a shell script, whose shell will expand the variable.
-        if found and len(text.split()) == 1:
+        if len(text.split()) != 1:
+            continue
+        if found := [name for name in Template(text).get_identifiers() if name in known]:
             yield f"{where}: {text!r}: ${found[0]} stays as text without expand_variables = true"
+        elif "env." in where and (other := _BRACED.search(text)):
+            yield (
+                f"{where}: {other[0]} stays as text; copy a local variable with secret_env, "
+                "or write expand_variables = false if the text is intended"
+            )
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:

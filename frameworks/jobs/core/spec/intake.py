@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.spec import expansion, spellings
+from frameworks.jobs.core.spec import expansion, images, spellings
 from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
@@ -63,6 +63,7 @@ _AMOUNT_EXAMPLES: Final = {"cpus": "cpus = 0.5", "mem": 'mem = "256MB"', "gpus":
 # above it as bytes.
 _MIN_PLAIN_MB: Final = 10
 _MAX_PLAIN_MB: Final = 2**24
+_VARIABLE: Final = re.compile(r"\$\{[^${}]+\}|\$[A-Z][A-Z0-9_]+\b")
 _UNKNOWN: Final = "is not a known field"
 
 
@@ -78,9 +79,11 @@ def read(given: object) -> Definition:
     """Normalize and validate a user's job definition. Raises InvalidValue naming the field."""
     document, warnings = spellings.clean(given)
     try:
-        return Definition(document, parse_job(document), warnings)
+        spec = parse_job(document)
     except InvalidValue as error:
         raise InvalidValue(error.field, error.value, _reason(error)) from None
+    images.check(document)
+    return Definition(document, spec, warnings)
 
 
 def _reason(error: InvalidValue) -> str:
@@ -106,8 +109,16 @@ def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
         *_custom_resources(document),
         *_cron_steps(spec),
         *_escapes(document),
+        *_placeholders(document),
         *expansion.doubts(document, spec.task),
     ]
+
+
+def _placeholders(document: Mapping[str, Any]) -> Iterator[str]:
+    """Yield warnings about variables that Compose would substitute, but a job file does not."""
+    for key in ("mounts", "uris", "volume", "user", "role", "network", "require", "avoid"):
+        if found := _VARIABLE.search(str(document.get(key, ""))):
+            yield f"{key}: {found[0]} stays as text; substitute it first, for example with envsubst"
 
 
 def _escapes(document: Mapping[str, Any]) -> Iterator[str]:

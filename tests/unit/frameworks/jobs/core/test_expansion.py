@@ -63,3 +63,18 @@ def test_unknown_reference_is_refused(text, reason):
         parse_job(service(env={"A": text}, secret_env=["KEY"], ports=PORTS, expand_variables=True))
 
     assert (caught.value.field, caught.value.value) == ("env.A", text)
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"image": "web", "mounts": ["/home/$USER:/data"]}, ["mounts: $USER"]),
+        ({"uris": ["/srv/web-${TAG:-1}.tgz"]}, ["uris: ${TAG:-1}"]),
+        ({"env": {"PW": "${DB_PASSWORD}"}}, ["env.PW: ${DB_PASSWORD}"]),
+        ({"env": {"PW": "${DB_PASSWORD}"}, "expand_variables": False}, []),
+        ({"env": {"HASH": "$2a$10$AB"}, "require": {"hostname": "^a$|^B$"}}, []),
+    ],
+)
+def test_apply_warns_about_local_variables_that_stay_as_text(fields, expected):
+    warnings = World(0).apply(service(**fields))["warnings"]
+    assert [each.partition(" stays as text")[0] for each in warnings] == expected

@@ -89,3 +89,35 @@ def test_adding_a_sidecar_keeps_a_list_command_behind_the_entry_point():
     command = template_of(world.shell.load().state.jobs["web"].current).command
 
     assert (command.shell, command.value, command.arguments) == (False, "", ["-c", "fsync=on"])
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [(each, "variables") for each in ("web:${TAG}", "$REGISTRY/web", "web:{{ tag }}")]
+    + [(each, "must be") for each in ("web:", "Web", "web:a/b", "docker://web", "web@sha256:1")],
+)
+def test_dry_run_refuses_an_invalid_image_name(name, reason):
+    jobs = {"image": service(image=name)}
+    for key in ("setup", "sidecars"):
+        jobs[f"{key}[0].image"] = service(**{key: [{"name": "a", "command": "b", "image": name}]})
+    for field, job in jobs.items():
+        with pytest.raises(InvalidValue, match=reason) as error:
+            World(0).apply(job, dry_run=True)
+        assert (error.value.field, error.value.value) == (field, name)
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["Host:5000/a__b/c--d:V1.2", "[::1]:5000/web", f"sha256:{'a' * 64}", f"a:1@sha256:{'a' * 64}"],
+)
+def test_unusual_image_names_of_docker_are_accepted(name):
+    assert World(0).apply(service(image=name))["created"]
+
+
+def test_stored_job_with_an_invalid_image_name_still_loads(monkeypatch):
+    world = World(0)
+    with monkeypatch.context() as patch:
+        patch.setattr("frameworks.jobs.core.spec.images.check", lambda job: None)
+        world.apply(service(image="web:${TAG}"))
+    world.fail_over()
+    assert world.apply(service(image="web:1"))["version"] == 2
