@@ -22,6 +22,7 @@ from mesos_py.cli.commands.security.selection import Selection, summary, update_
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.security.authorization import grants, rights
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.defaults import Defaults
 from mesos_py.security.directory.names import check_wildcards, checked_hosts, checked_master
 from mesos_py.security.joining import members
 
@@ -164,8 +165,9 @@ def issue(
         else:
             created = authority.issue_certificate(name, served, lifetime)
         overriding = authority.grant(name, wanted)
-        update_defaults(authority, name, asked)
+        before, after = authority.defaults_of(name), update_defaults(authority, name, asked)
     click.echo(f"Wrote {created}.")
+    _report_new_defaults(Defaults() if dropped else before, after)
     if lost_hosts:
         reports.warn(
             f"the new certificate is not valid for {', '.join(lost_hosts)}; --host replaces the "
@@ -219,6 +221,18 @@ def _hosts_to_serve(
         raise InvalidValue("--host", hosts[0], "needs a certificate, so it excludes --token")
     check_wildcards(hosts)
     return checked_hosts(hosts or authority.hosts_of(name) or ([] if kind == "user" else [name]))
+
+
+def _report_new_defaults(before: Defaults, after: Defaults) -> None:
+    for what, option, old, new in (
+        ("role", "--role", before.role, after.role),
+        ("user", "--run-as", before.user, after.user),
+    ):
+        if old and new and old != new:
+            reports.warn(
+                f"the default {what} changed from {old!r} to {new!r}; to change it back, repeat "
+                f"the command with {option} {old!r}"
+            )
 
 
 def _report_user(authority: Authority, name: str, *, had_rules: bool, dropped: bool) -> None:

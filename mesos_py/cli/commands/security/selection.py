@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from mesos_py.base.ids import check_role
 from mesos_py.cli.commands.security.directory import split
 from mesos_py.errors import InvalidValue
+from mesos_py.model.default_roles import VOLUME_ROLE
 from mesos_py.security.authorization import grants, rights
 from mesos_py.security.authorization.actions import METRICS, OBJECT_KEY, Action
 from mesos_py.security.defaults import Defaults, check_user
@@ -104,8 +105,12 @@ def update_defaults(authority: Authority, name: str, asked: Selection) -> Defaul
                 return each
         return ""
 
+    roles = asked.roles
+    if list(roles) == [VOLUME_ROLE]:
+        # Jobs with volumes select this role themselves, so the tenant's other work need not move.
+        roles = [before.role or "*", VOLUME_ROLE]
     after = before._replace(
-        role=choose(Action.REGISTER_FRAMEWORKS, asked.roles, before.role),
+        role=choose(Action.REGISTER_FRAMEWORKS, roles, before.role),
         user=choose(Action.RUN_TASKS, asked.users, before.user),
     )
     if after != before:

@@ -159,6 +159,22 @@ def test_identity_reissue_adds_a_user_or_role_without_granting_the_default_role(
     assert found["register_frameworks"]["objects"] == ["eng", "ads"]
 
 
+@pytest.mark.parametrize("role", ["*", "eng", "volumes"])
+def test_granting_the_role_volumes_keeps_the_default_role(security, tmp_path, role):
+    security("issue", "user", "ann", "--run-as", "web", "--role", role)
+    assert "changed from" not in security("issue", "user", "ann", "--role", "volumes")[1]
+    assert Authority(tmp_path / "s").defaults_of("ann").role == role
+    assert allowed(security, "ann create_volumes volumes")
+
+
+@pytest.mark.parametrize(("option", "old"), [("--role", "*"), ("--run-as", "web")])
+def test_reissue_that_changes_a_default_says_how_to_restore_it(security, tmp_path, option, old):
+    security("issue", "user", "ann", "--run-as", "web")
+    assert f"with {option} '{old}'" in security("issue", "user", "ann", option, "db")[1]
+    security("issue", "user", "ann", option, old)
+    assert Authority(tmp_path / "s").defaults_of("ann")[1:] == ("*", "web")
+
+
 def test_revoking_the_last_certificate_of_the_masters_warns(security):
     assert "agents will refuse" in security("revoke", "master")[1]
 
