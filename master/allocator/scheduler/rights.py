@@ -74,6 +74,12 @@ def _is_split_user(one: Node, other: Node) -> bool:
     return role == other.key.role and one.key._replace(role=other.key.role) == other.key
 
 
+def _is_alone(user: Node, pool: Pool) -> bool:
+    """Return whether no other person holds or wants resources of the pool."""
+    users = (node for key, node in pool.shares.nodes.items() if key.kind == "user")
+    return all(each.key.name == user.key.name or not any(each.want.values()) for each in users)
+
+
 class Right(NamedTuple):
     """The reason why a task or gang may be preempted.
 
@@ -169,9 +175,7 @@ class Claim:
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
         is_same_user, rivals = mine[-2] is theirs[-2], rivals_of(mine, theirs)
-        is_ranked = task.unit.priority != wait.need.priority and _is_split_user(
-            mine[-2], theirs[-2]
-        )
+        users = mine[-2], theirs[-2]
         mine, theirs = mine[rivals], theirs[rivals]
         held = task.resources.scalars
         if any(node.is_within_guarantee(held) for node in theirs if node.guarantee):
@@ -187,10 +191,12 @@ class Claim:
             # task's framework could thus preempt the replacement at once, so spare the task.
             self.obstacles.add("guaranteed")
             return None
-        if is_ranked:
+        if task.unit.priority != wait.need.priority and _is_split_user(*users):
             # Priority decides in both directions. Otherwise the victim could win the resources
-            # back for the fair share of its role.
-            return self._own_work(unit, pool, None)
+            # back for the fair share of its role. The claimant must stay within its share, or
+            # the victim's role would replace its losses at the expense of other people.
+            fits = (self._is_entitled and has_room(mine, wait)) or _is_alone(users[0], pool)
+            return self._own_work(unit, pool, None) if fits else None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
         is_over = unit.rank < wait.rank if is_same_user else _exceeds_share(theirs, lacking)
@@ -206,7 +212,12 @@ class Claim:
             self._gainers.add(mine[-1])
         if is_same_user:
             return self._own_work(unit, pool, Right(Cause.SHARE, not is_above) if is_fair else None)
-        if not (is_fair and self._spares_service(unit) and self._is_ripe(unit, pool)):
+        return self._for_share(unit, pool, lacking) if is_fair else None
+
+    def _for_share(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
+        """Return the right to preempt another user's work for a fair share, unless it is spared."""
+        wait, task = self._wait, unit.first
+        if not (self._spares_service(unit) and self._is_ripe(unit, pool)):
             return None
         is_next = self._is_next_of_owner(unit, lacking)
         # If `is_next` is false, the victim's user has lower-ranked tasks that should go first.

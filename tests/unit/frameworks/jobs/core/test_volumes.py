@@ -408,3 +408,16 @@ def test_jobs_that_take_turns_on_a_volume_get_no_warning():
         assert not world.apply(batch(name, volume=volume()))["warnings"]
     assert not world.apply(db(after=["restore", "migrate"]))["warnings"]
     assert world.finish_update("db") == "complete"
+
+
+def test_priority_across_default_roles_leaves_other_users_their_fair_share():
+    world = World(2)
+    world.apply(batch("theirs", "run_s=100", instances=500, user="bob"))
+    world.apply(batch(command="run_s=200000", instances=50))
+    world.run_for(600)
+
+    world.apply(db(priority=100, instances=8))
+    world.run_for(1000)
+
+    world.until(lambda: len(world.alive()) == 8)
+    assert [len(world.alive(name)) for name in ("db", "work", "theirs")] == [4, 2, 2]
