@@ -83,8 +83,8 @@ def handle(
         return _of_type(s, caller, query_of(query, "type")["type"]) if query else _list(s, caller)
     query_of(query)
     if (method, path) == ("POST", "/jobs"):
-        keys = "job", "secrets", "defaults", "dry_run", "files_user", "owner", "keep_instances"
-        return _apply(scheduler, caller, body_of(body, *keys))
+        known = "job", "secrets", "defaults", "dry_run", "files_user", "owner", "keep_instances"
+        return _apply(scheduler, caller, body_of(body, *known))
     if (method, path) == ("GET", "/queue") and caller is UNRESTRICTED:
         return queue.listing(s)
     if (method, path) == ("GET", "/volumes"):
