@@ -61,7 +61,7 @@ def test_full_storage_refuses_growth_but_jobs_still_run_shrink_and_end(owner, li
 
     world.post("web", "rollback")
     world.post("web", "scale", instances=2)
-    world.apply(service(env=PADDING))
+    world.apply(service(instances=1, env=PADDING))
     world.finish_update()
     assert world.commands() == ["v1"]
     assert len(world.history()["versions"]) <= 3

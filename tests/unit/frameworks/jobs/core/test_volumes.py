@@ -414,7 +414,7 @@ def test_priority_across_default_roles_leaves_other_users_their_fair_share():
     world = World(2)
     world.apply(batch("theirs", "run_s=100", instances=500, user="bob"))
     world.apply(batch(command="run_s=200000", instances=50))
-    world.run_for(600)
+    world.run_for(670)  # Bob's tasks are neither new nor about to end.
 
     world.apply(db(priority=100, instances=8))
     world.run_for(1000)
