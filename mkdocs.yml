@@ -134,6 +134,7 @@ nav:
           - reference/jobs/gangs.md
           - reference/jobs/placement.md
           - reference/jobs/files.md
+          - reference/jobs/addresses.md
           - reference/jobs/templates.md
           - reference/jobs/sidecars.md
           - reference/retries.md

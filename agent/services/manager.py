@@ -100,12 +100,14 @@ class Services:
         self._thread.shutdown(wait=False)
 
     async def _apply(self, services: dict[str, Service]) -> dict[str, str]:
+        self.names.assign(services.values() if self.mode == KERNEL else ())
+        used = {
+            ip: {each.host: each.agent_ip for port in service.ports for each in port.instances}
+            for ip, service in services.items()
+        }
+        hosts = await self._lookups.resolve({k: v for e in used.values() for k, v in e.items()})
         if self.mode == PROXY:
-            self.names.assign(())
-            return self._proxy.apply(services)
-        self.names.assign(services.values())
-        used = {ip: {i.host for p in s.ports for i in p.instances} for ip, s in services.items()}
-        hosts = await self._lookups.resolve(set().union(*used.values()))
+            return self._proxy.apply(services, hosts)
         try:
             work = self._thread.submit(self._program, self._cluster_id, services, hosts)
             await asyncio.wrap_future(work)
@@ -116,7 +118,9 @@ class Services:
             log.warning("nftables is unusable, so a proxy forwards service addresses", error=error)
             self.mode = PROXY
             return await self._apply(services)
-        lost = {ip: min(names) for ip, names in used.items() if names and names.isdisjoint(hosts)}
+        lost = {
+            ip: min(names) for ip, names in used.items() if names and hosts.keys().isdisjoint(names)
+        }
         return {ip: f"host {name!r} has no IPv4 address" for ip, name in lost.items()}
 
     def _program(

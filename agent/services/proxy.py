@@ -10,6 +10,7 @@ import socket
 import struct
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address
 from typing import Any, Final, TypeAlias
 
 from mesos_py.model.service_addresses import proxy_ip, proxy_port
@@ -43,7 +44,9 @@ class Proxy:
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
 
-    def apply(self, services: Mapping[str, Service]) -> dict[str, str]:
+    def apply(
+        self, services: Mapping[str, Service], hosts: Mapping[str, IPv4Address]
+    ) -> dict[str, str]:
         """Serve exactly these services. Return the reason for each IP address that failed."""
         wanted = {(ip, p.protocol, p.number): p for ip, s in services.items() for p in s.ports}
         for key in self._listeners.keys() - wanted.keys():
@@ -51,7 +54,7 @@ class Proxy:
         problems: dict[str, str] = {}
         numbers: dict[tuple[str, _Address], int] = {}
         for key, port in wanted.items():
-            ip, targets = key[0], [(each.host, each.port) for each in port.instances]
+            ip, targets = key[0], [(str(hosts.get(e.host, e.host)), e.port) for e in port.instances]
             address = proxy_ip(ip), proxy_port(port.number)
             if (other := numbers.setdefault((port.protocol, address), port.number)) != port.number:
                 problems[ip] = f"ports {other} and {port.number} need the same proxy port"

@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import subprocess
+from pathlib import Path
 from typing import Any, Final
 
 import tomlkit
@@ -38,15 +39,13 @@ class Site:
         host = self._network.host(f"agent-{len(self.agents)}")
         route = "ip", "route", "add", "default", "via", self.head.address
         subprocess.run([*enter(host), *route], check=True)
-        self.start_agent(host, *flags)
-        return host
-
-    def start_agent(self, host: Host, *flags: str) -> None:
+        host.inside(lambda: Path("/proc/sys/net/ipv4/ip_forward").write_text("1"))
         own = "--ip", host.address, "--hostname", host.address, "--master", self.address
         more = "--resources", "cpus:8;mem:4096", "--tasks-on-exit", "end"
         self.agents[host] = self.running.daemon(host.name, *own, *more, *flags, prefix=enter(host))[
             0
         ]
+        return host
 
     def cli(self, *args: str, **env: str) -> str:
         """Run a `mesos-py` command, and return its output. Raises BenchFailed."""

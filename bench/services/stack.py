@@ -93,7 +93,7 @@ class Stack:
 
     def _await_result(self) -> None:
         """Wait until a task has passed through the app, Redis and the worker."""
-        task_id = None
+        task_id: str | None = None
 
         def is_done() -> bool:
             nonlocal task_id

@@ -9,22 +9,22 @@ queue = Celery("app", broker=os.environ["REDIS_URL"], backend=os.environ["REDIS_
 web = FastAPI()
 
 
-@queue.task
+@queue.task  # type: ignore[untyped-decorator]
 def square(number: int) -> int:
     return number * number
 
 
-@web.get("/")
+@web.get("/")  # type: ignore[untyped-decorator]
 def release() -> str:
     return os.environ["RELEASE"]
 
 
-@web.get("/submit/{number}")
+@web.get("/submit/{number}")  # type: ignore[untyped-decorator]
 def submit(number: int) -> str:
     return str(square.delay(number).id)
 
 
-@web.get("/result/{task_id}")
+@web.get("/result/{task_id}")  # type: ignore[untyped-decorator]
 def result(task_id: str) -> int | None:
     value: int | None = queue.AsyncResult(task_id).result
     return value

@@ -30,6 +30,10 @@ def publish(c: Cluster, update: Update, now: Now) -> None:
     for each in update.services:
         # Copy the entry, because a submessage keeps the scheduler's whole output in memory.
         service = table.unsent[each.ip] = Service.FromString(each.SerializeToString())
+        for port in service.ports:
+            for instance in port.instances:
+                agent = c.agents.get(instance.agent_id) or c.expected.get(instance.agent_id)
+                instance.agent_id, instance.agent_ip = "", agent.info.ip if agent else ""
         if service.name:
             table.services[service.ip] = service
         else:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/services.proto\x12\x14mesos_py.v1.services\"\xf2\x01\n\x07Service\x12\n\n\x02ip\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05owner\x18\x03 \x01(\t\x12\x31\n\x05ports\x18\x04 \x03(\x0b\x32\".mesos_py.v1.services.Service.Port\x1a&\n\x08Instance\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x1a\x63\n\x04Port\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x39\n\tinstances\x18\x03 \x03(\x0b\x32&.mesos_py.v1.services.Service.Instance\"_\n\x06Update\x12/\n\x08services\x18\x01 \x03(\x0b\x32\x1d.mesos_py.v1.services.Service\x12\x10\n\x08\x63omplete\x18\x02 \x01(\x08\x12\x12\n\ncluster_id\x18\x03 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/services.proto\x12\x14mesos_py.v1.services\"\x96\x02\n\x07Service\x12\n\n\x02ip\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05owner\x18\x03 \x01(\t\x12\x31\n\x05ports\x18\x04 \x03(\x0b\x32\".mesos_py.v1.services.Service.Port\x1aJ\n\x08Instance\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\x10\n\x08\x61gent_id\x18\x03 \x01(\t\x12\x10\n\x08\x61gent_ip\x18\x04 \x01(\t\x1a\x63\n\x04Port\x12\x10\n\x08protocol\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x39\n\tinstances\x18\x03 \x03(\x0b\x32&.mesos_py.v1.services.Service.Instance\"_\n\x06Update\x12/\n\x08services\x18\x01 \x03(\x0b\x32\x1d.mesos_py.v1.services.Service\x12\x10\n\x08\x63omplete\x18\x02 \x01(\x08\x12\x12\n\ncluster_id\x18\x03 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,11 +32,11 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'mesos_py.v1.services_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_SERVICE']._serialized_start=53
-  _globals['_SERVICE']._serialized_end=295
+  _globals['_SERVICE']._serialized_end=331
   _globals['_SERVICE_INSTANCE']._serialized_start=156
-  _globals['_SERVICE_INSTANCE']._serialized_end=194
-  _globals['_SERVICE_PORT']._serialized_start=196
-  _globals['_SERVICE_PORT']._serialized_end=295
-  _globals['_UPDATE']._serialized_start=297
-  _globals['_UPDATE']._serialized_end=392
+  _globals['_SERVICE_INSTANCE']._serialized_end=230
+  _globals['_SERVICE_PORT']._serialized_start=232
+  _globals['_SERVICE_PORT']._serialized_end=331
+  _globals['_UPDATE']._serialized_start=333
+  _globals['_UPDATE']._serialized_end=428
 # @@protoc_insertion_point(module_scope)

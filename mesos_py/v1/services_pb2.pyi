@@ -28,17 +28,26 @@ class Service(_message.Message):
 
         HOST_FIELD_NUMBER: _builtins.int
         PORT_FIELD_NUMBER: _builtins.int
+        AGENT_ID_FIELD_NUMBER: _builtins.int
+        AGENT_IP_FIELD_NUMBER: _builtins.int
         host: _builtins.str
         port: _builtins.int
+        agent_id: _builtins.str
+        """The master replaces `agent_id` with the agent's IP address, which other agents use if they
+        cannot resolve `host`.
+        """
+        agent_ip: _builtins.str
         def __init__(
             self,
             *,
             host: _builtins.str = ...,
             port: _builtins.int = ...,
+            agent_id: _builtins.str = ...,
+            agent_ip: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "port", b"port"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "agent_ip", b"agent_ip", "host", b"host", "port", b"port"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

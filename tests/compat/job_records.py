@@ -86,7 +86,22 @@ def _busy_world():
         job = {"command": "run_s=12 gpu=80", "gpus": "a100:1", "cpus": 0.1, "instances": 2}
         world.request("POST", "/submissions", {"job": job | {"gang": {}}, "job_name": "trained"})
         world.run_for(15)
+    if FORMAT >= 13:
+        _add_reloading_service(world)
     return world
+
+
+def _add_reloading_service(world):
+    world.principal = None
+    job = {"name": "proxy", "type": "service", "command": "v1", "cpus": 0.1}
+    job |= {"ports": [{"name": "http"}], "setup": [{"name": "step", "command": "true"}]}
+    job["health"] = {"http": "/", "host": "shop.example", "restart_after": "never"}
+    job["sidecars"] = [{"name": "tunnel", "command": "true", "before": "step"}]
+    template = {"path": "lb.cfg", "on_change": "SIGHUP"}
+    world.deploy(job | {"templates": [template | {"text": "one"}]})
+    world.apply(job | {"templates": [template | {"text": "two"}]})
+    stored = world.shell.records
+    world.until(lambda: any(b"is_reloading" in each for each in stored.values()), 5, 0.0005)
 
 
 def main():

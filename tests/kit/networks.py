@@ -74,6 +74,18 @@ def machine() -> Iterator[Machine]:
             os.close(fd)
 
 
+@contextlib.contextmanager
+def entered(namespace: int) -> Iterator[None]:
+    """Move this thread to an existing network namespace."""
+    home = namespaces.own()
+    try:
+        _enter(namespace)
+        yield
+    finally:
+        _enter(home)
+        os.close(home)
+
+
 @in_own_thread
 def _connect(neighbour: int) -> None:
     with IPRoute() as route:

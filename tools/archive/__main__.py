@@ -27,7 +27,7 @@ _FILES: Final = Path(__file__).with_name("files")
 _PROJECT: Final = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
 _PYTHON: Final = "3.13"
 _LIB: Final = f"lib/python{_PYTHON}"
-_EXTRAS: Final = ("docker", "network", "notify", "futures")
+_EXTRAS: Final = ("docker", "notify", "futures")
 # Hosts have their own CA store and GCC runtime. The other packages are unused, or under the GPL.
 _OMITTED_PACKAGES: Final = (
     *("ca-certificates", "libgcc", "libgomp", "_openmp_mutex", "libstdcxx"),

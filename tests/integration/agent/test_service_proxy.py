@@ -29,7 +29,7 @@ def forward():
         return asyncio.run_coroutine_threadsafe(work(), loop).result()
 
     proxy = call(Proxy)
-    yield lambda services: call(proxy.apply, services)
+    yield lambda services: call(proxy.apply, services, {})
     asyncio.run_coroutine_threadsafe(proxy.close(), loop).result()
     loop.call_soon_threadsafe(loop.stop)
     thread.join()

@@ -20,7 +20,7 @@ while True:
 
 
 def release(host, name):
-    command = f"echo {name} > release; exec {sys.executable} -m http.server --bind $HOST $PORT"
+    command = f"echo {name} > release; exec {sys.executable} -m http.server $PORT"
     fields = {"health": {"tcp": True}, "update": {"stable_for": "0s"}, "drain": "0s"}
     apply(host, "web", command=command, ports=[{"name": "http"}], **fields)
 

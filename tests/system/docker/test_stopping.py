@@ -2,8 +2,9 @@
 
 import pytest
 
+from tests.kit import networks
 from tests.kit.agent.dockerd import IMAGE, NEEDS
-from tests.kit.service_names import NameContract
+from tests.kit.service_names import NameContract, serve, start_client
 from tests.kit.stopping import STOPPED, StoppingContract, stopping_host
 from tests.kit.templates import TemplateContract
 from tests.kit.waiting import until
@@ -37,4 +38,16 @@ class TestTemplateSignals(TemplateContract):
 
 
 class TestServiceNames(NameContract):
-    pass
+    @pytest.fixture(autouse=True)
+    def on_the_network_of_dockerd(self, dockerd):
+        with dockerd.network() as namespace, networks.entered(namespace):
+            yield
+
+    def test_container_reaches_a_bridged_service(self, host):
+        host.fields |= {"network": "bridge"}
+        serve(host, "web", "hello")
+        host.fields |= {"network": "host"}
+
+        task = start_client(host, "client", "web")
+
+        until(lambda: "hello" in host.output(task))

@@ -72,8 +72,6 @@ def test_address_outlives_a_flush_the_agent_and_the_master_until_the_cleanup(sit
 
 def test_bridged_service_answers_bridged_and_host_clients_on_every_agent(site):
     hosts = [site.add_agent("--isolation", "network") for _ in range(2)]
-    for host in hosts:
-        subprocess.run([*enter(host), "sysctl", "-qw", "net.ipv4.ip_forward=1"], check=True)
     inner = {"command": f"{SERVER} 8000", "ports": [{"name": "http", "container": 8000}]}
     site.apply(WEB | inner | {"require": {"hostname": hosts[0].address}})
     client = {"type": "batch", "command": f'{sys.executable} -c "{FETCH}" $WEB'}

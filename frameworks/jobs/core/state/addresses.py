@@ -92,7 +92,9 @@ def _service(job: Job, ip: str) -> Service:
     instances = defaultdict(list)
     for attempt in heapq.nsmallest(MAX_INSTANCES, ready, lambda each: (each.index, each.task_id)):
         for key, port in dict(_routes(job, attempt)).items():
-            instances[key].append(Service.Instance(host=attempt.host, port=port))
+            instances[key].append(
+                Service.Instance(host=attempt.host, port=port, agent_id=attempt.agent_id)
+            )
     service = Service(ip=ip, name=short_name(job.name), owner=job.current.owner or "")
     for (protocol, number), listed in sorted(instances.items()):
         service.ports.add(protocol=protocol, number=number, instances=listed)

@@ -30,6 +30,7 @@ _JOB_FILE_FORMATS: Final = {
     "terminal": 9,
     "notify": 11,
     **dict.fromkeys(("project", "venv", "outputs"), 12),
+    **dict.fromkeys(("health.host", "health.restart_after"), 13),
 }
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
@@ -163,6 +164,7 @@ def _format_of(record: object) -> int:
         has_cache = any(map(is_cache, record.document.get("mounts", ())))
         if has_cache or isinstance(record.document.get("volume"), list):
             used.append(7)
+        used += [13 for each in record.document.get("sidecars", ()) if "before" in each]
         used += [11] * isinstance(record.document.get("gpus"), str)
     return max([_LOWEST_WRITTEN_FORMAT, *used])
 

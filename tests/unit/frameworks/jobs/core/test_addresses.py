@@ -46,7 +46,7 @@ def world():
     [
         lambda world: world.apply(service(command="v2 healthy_s=8", instances=2, **HTTP)),
         lambda world: world.apply(service(instances=2, **HTTP | {"ports": [{"name": "www"}]})),
-        lambda world: world.drain(world.alive("web")[0].host),
+        lambda world: world.drain(world.alive("web")[0].host, 900),
         World.fail_over,
     ],
     ids=["update", "renamed-port", "drain", "failover"],
@@ -180,7 +180,7 @@ def test_drain_stops_a_database_only_after_its_client_has_moved(is_apart):
     world.run_for(5)
 
     for host in drained:
-        world.drain(host)
+        world.drain(host, 900)
     world.until(lambda: all(map(world.is_drained, drained)), within_s=60)
 
     assert client.ended_s < database.signalled_s
