@@ -25,7 +25,7 @@ MAX_WAITING: Final = 8
 # Bounds of the exponential backoff between reports of failed probes during a check's grace period.
 _MIN_NOTICE_PAUSE_S: Final = 2.0
 _MAX_NOTICE_PAUSE_S: Final = 60.0
-# The longest pause between probes of a task that is kept while unhealthy, so that it returns soon.
+# The longest pause between probes of a starting or unhealthy instance, so that it serves soon.
 _RECOVERY_INTERVAL_S: Final = 1.0
 
 _REASONS: Final[dict[str, Reason]] = {
@@ -118,7 +118,8 @@ def _update_health(
         _report(s, task, HEALTH, text, now)
     elif health.healthy is None:
         _report_grace_failure(s, task, check, outcome, now)
-    if health.is_kept and not health.healthy:
+    is_starting = check.plan.keeps_unhealthy and health.healthy is None
+    if is_starting or (health.is_kept and not health.healthy):
         pause_s = min(check.plan.interval_s, _RECOVERY_INTERVAL_S)
         check_schedule.schedule_probe(s, task, check, pause_s, now)
     if verdict.kill:
