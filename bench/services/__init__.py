@@ -13,7 +13,7 @@ from typing import Final
 
 from bench.jobs.common import wait
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row, step
+from bench.report import Result, Row
 from bench.services.site import Site, enter
 from bench.services.stack import PROGRAMS, Stack
 from bench.stats import Spread
@@ -62,7 +62,6 @@ def _redis(host: Host, port: int) -> dict[str, object]:
     }
 
 
-@step
 def _throughput(result: Result, quick: bool) -> float:
     """Return the kernel's lowest throughput, relative to a direct connection from the same host."""
     ratios = []
@@ -100,7 +99,6 @@ def _requests_per_s(host: Host, ip: str, port: int, options: list[str]) -> float
     return float(re.findall(r'"SET","([\d.]+)"', done.stdout)[0])
 
 
-@step
 def _spread(result: Result, quick: bool) -> float:
     """Return the longest time from a request for a new service port until all agents serve it."""
     agents = result.parameters["agents"] = 2 if quick else 100
@@ -137,7 +135,6 @@ def _answers(address: tuple[str, int]) -> bool:
         return not sock.connect_ex(address)
 
 
-@step
 def _stack(result: Result, quick: bool) -> tuple[int, float]:
     """Return the connections lost in an update and a drain, and the slowest recovery."""
     with processes() as running:

@@ -94,11 +94,13 @@ def _busy_world():
 def _add_reloading_service(world):
     world.principal = None
     job = {"name": "proxy", "type": "service", "command": "v1", "cpus": 0.1}
-    job |= {"ports": [{"name": "http"}], "setup": [{"name": "step", "command": "true"}]}
+    job |= {"ports": [{"name": "http"}]}
     job["health"] = {"http": "/", "host": "shop.example", "restart_after": "never"}
-    job["sidecars"] = [{"name": "tunnel", "command": "true", "before": "step"}]
+    steps = {"setup": [{"name": "step", "command": "true"}]}
+    steps["sidecars"] = [{"name": "tunnel", "command": "true", "before": "step"}]
+    world.apply(batch("tunnelled", paused=True, **steps))
     template = {"path": "lb.cfg", "on_change": "SIGHUP"}
-    world.deploy(job | {"templates": [template | {"text": "one"}]})
+    assert world.deploy(job | {"templates": [template | {"text": "one"}]}) == "complete"
     world.apply(job | {"templates": [template | {"text": "two"}]})
     stored = world.shell.records
     world.until(lambda: any(b"is_reloading" in each for each in stored.values()), 5, 0.0005)

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from frameworks.jobs.core.state import addresses
+from frameworks.jobs.core.templates import inputs
 from master.core import service_addresses
 from tests.kit.job_world.world import HTTP, World, service
 
@@ -134,6 +135,28 @@ def test_address_needs_no_newer_storage_format():
     world.deploy(service(ports=[{"name": "http"}]))
 
     assert (bool(world.address()), world.shell.records["jobs/format"]) == (True, b"3")
+
+
+def test_client_that_an_older_master_launched_is_not_restarted_for_the_address(world, monkeypatch):
+    with monkeypatch.context() as older:
+        older.setattr(inputs, "ADDRESSES", "unknown")
+        world.deploy(CLIENT)
+
+    world.fail_over()
+    world.run_for(120)
+
+    [client] = world.launches("client")
+    assert client.rendered[0] in {f"{host}:{port}" for host, port in serving(world)}
+
+
+def test_instance_that_misses_its_first_probe_serves_within_a_second_of_being_up():
+    world = Forwarding()
+    world.apply(service(command="healthy_s=1.5", **HTTP))
+    world.until(lambda: serving(world), every_s=0.1)
+
+    world.run_for(1.1)
+
+    assert targets(world.agents[0], world.address()) == serving(world)
 
 
 def test_job_lists_its_own_instances_before_they_are_ready():
