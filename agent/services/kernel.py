@@ -75,7 +75,8 @@ class Kernel:
                 nat.send(f"stop forwarding {ip}", rules.drop_service(table, ip))
                 del self._applied[ip]
             for key, listed in (old or {}).items():
-                for each in set(listed).difference(new.get(key, ())):
+                # One flush covers all ports of a host.
+                for each in dict(set(listed).difference(new.get(key, ()))).items():
                     nat.flush_conntrack([Entry(*key, *each)])
 
     def leave(self, keep: str = "") -> None:
