@@ -27,8 +27,8 @@ log = logs.get("agent.services")
 # How often to repair a deleted table, and to retry what has failed.
 REPAIR_S: Final = 2.0
 _CAP_NET_ADMIN: Final = 12
-# An empty file in the work directory, which exists while the agent may have rules in the kernel.
-_MARKER: Final = "forwards-services"
+# Empty files in the work directory, which exist while tasks may depend on that way of forwarding.
+_MARKERS: Final = {KERNEL: "forwards-in-kernel", PROXY: "forwards-in-proxy"}
 
 
 class Services:
@@ -39,8 +39,7 @@ class Services:
     """
 
     def __init__(self, state: AgentState, flag: str) -> None:
-        is_allowed = flag == "auto" and has_capability(_CAP_NET_ADMIN)
-        self.mode = "" if flag == "off" else KERNEL if is_allowed else PROXY
+        self.mode = _choose_mode(state, flag)
         self.names = Names(state)
         self._work_dir = Path(state.settings.work_dir)
         self._services: dict[str, Service] = {}
@@ -107,12 +106,14 @@ class Services:
         }
         hosts = await self._lookups.resolve({k: v for e in used.values() for k, v in e.items()})
         if self.mode == PROXY:
+            if services:
+                _mark(self._work_dir, PROXY)
             return self._proxy.apply(services, hosts)
         try:
             work = self._thread.submit(self._program, self._cluster_id, services, hosts)
             await asyncio.wrap_future(work)
         except OSError as error:
-            if (self._work_dir / _MARKER).exists():
+            if (self._work_dir / _MARKERS[KERNEL]).exists():
                 # Tasks may have the kernel's addresses already, so keep trying.
                 return dict.fromkeys(services, str(error))
             log.warning("nftables is unusable, so a proxy forwards service addresses", error=error)
@@ -134,17 +135,36 @@ class Services:
         if before is None or before[0] != cluster_id or not kernel.is_intact():
             before = None
             kernel.join(cluster_id)
-            with contextlib.suppress(OSError):  # A full disk must not stop the forwarding.
-                (self._work_dir / _MARKER).touch()
+            _mark(self._work_dir, KERNEL)
         if before != (cluster_id, services, hosts):
             kernel.apply(services, hosts)
         self._applied = cluster_id, services, hosts
 
 
+def _choose_mode(state: AgentState, flag: str) -> str:
+    """Return the mode that the flag asks for, unless running tasks need the earlier mode."""
+    is_allowed = flag == "auto" and has_capability(_CAP_NET_ADMIN)
+    wanted = "" if flag == "off" else KERNEL if is_allowed else PROXY
+    for mode, name in _MARKERS.items():
+        if mode != wanted and (marker := Path(state.settings.work_dir, name)).exists():
+            if state.containers:
+                text = "--service-forwarding takes effect at the next start without tasks"
+                log.warning(text, value=flag, until_then=mode)
+                return mode
+            if mode == PROXY:
+                marker.unlink()
+    return wanted
+
+
+def _mark(work_dir: Path, mode: str) -> None:
+    with contextlib.suppress(OSError):  # A full disk must not stop the forwarding.
+        (work_dir / _MARKERS[mode]).touch(exist_ok=False)
+
+
 def remove_rules(work_dir: Path) -> None:
     """Remove the kernel rules of the agent with this work directory. Blocks, and logs failures."""
     try:
-        if (marker := work_dir / _MARKER).exists():
+        if (marker := work_dir / _MARKERS[KERNEL]).exists():
             _kernel(work_dir).leave()
             marker.unlink()
     except OSError as error:

@@ -10,7 +10,10 @@
         chain output {  # repeated in the prerouting hook, for the bridges of containers
             ip daddr vmap @services
         }
-        chain postrouting { oifname != lo ct original ip daddr RANGE masquerade fully-random }
+        chain postrouting {
+            ct original ip daddr RANGE oifname lo snat to ip daddr
+            ct original ip daddr RANGE masquerade fully-random
+        }
         chain refuse-output {  # repeated in the input and forward hooks
             ip daddr RANGE ct state new reject
         }
@@ -21,6 +24,7 @@ Every builder is idempotent, because the agents of one host share the table.
 
 from __future__ import annotations
 
+import socket
 import struct
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
@@ -50,6 +54,7 @@ _GOTO: Final = -4
 _VERDICT_TYPE, _MARK_TYPE = 0xFFFFFF00, 19
 _CT_DST_IP, _ORIGINAL, _NEW = 20, 0, 1 << 3
 _RANDOM: Final = 1
+_NAT_SRC: Final = 0
 _ICMP, _TCP_RESET, _PORT_UNREACHABLE = 0, 1, 3
 
 
@@ -61,12 +66,14 @@ def base(table: str) -> list[Any]:
     bridged = [
         [device, *nf.compare(nf.EQ, each.encode()), destination, lookup] for each in _BRIDGES
     ]
-    # The socket's source address was chosen for the service's address, not for the instance's.
-    masquerade = [
-        *nf.match_device(nf.META_OIFNAME, "lo", nf.NEQ),
-        genex("ct", {"dreg": nf.REG_1, "key": _CT_DST_IP, "direction": _ORIGINAL}),
-        *nf.within(RANGE),
-        genex("masq", {"flags": {"NF_NAT_RANGE_PROTO_RANDOM_FULLY"}}),
+    # The socket's source address was chosen for the service's address. Replace it with the source
+    # that a direct connection to the instance would have, so that replies find their way back.
+    original = genex("ct", {"dreg": nf.REG_1, "key": _CT_DST_IP, "direction": _ORIGINAL})
+    forwarded = [original, *nf.within(RANGE)]
+    snat = genex("nat", {"type": _NAT_SRC, "family": socket.AF_INET, "reg_addr_min": nf.REG_1})
+    sources = [
+        [*forwarded, *nf.match_device(nf.META_OIFNAME, "lo", nf.EQ), destination, snat],
+        [*forwarded, genex("masq", {"flags": {"NF_NAT_RANGE_PROTO_RANDOM_FULLY"}})],
     ]
     unserved = [destination, *nf.within(RANGE), *nf.match_conntrack(nf.CT_STATE, _NEW, nf.NEQ)]
     refusals = [
@@ -78,7 +85,7 @@ def base(table: str) -> list[Any]:
     for kind, name, hook, priority, listed in (
         ("nat", "output", nf.OUTPUT, _PRIORITY, [[destination, lookup]]),
         ("nat", "prerouting", nf.PREROUTING, _PRIORITY, bridged),
-        ("nat", "postrouting", nf.POSTROUTING, nf.SRCNAT, [masquerade]),
+        ("nat", "postrouting", nf.POSTROUTING, nf.SRCNAT, sources),
         ("filter", "refuse-output", nf.OUTPUT, nf.FILTER, refusals),
         ("filter", "refuse-input", _INPUT, nf.FILTER, refusals),
         ("filter", "refuse-forward", nf.FORWARD, nf.FILTER, refusals),

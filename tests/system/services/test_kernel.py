@@ -10,12 +10,13 @@ import pytest
 from agent.services.kernel import Kernel
 from frameworks.jobs.core.spec.network import MAX_PORTS
 from frameworks.jobs.core.state.addresses import MAX_INSTANCES
+from mesos_py.v1.services_pb2 import Service
 from tests.kit import networks
 from tests.kit.forwarding import IP, PORT, ForwardingContract, ask, instance, table
 
 pytestmark = pytest.mark.needs("root", "nft")
 
-HOSTS = {each: IPv4Address(each) for each in ("127.0.0.1", networks.NEIGHBOUR)}
+HOSTS = {each: IPv4Address(each) for each in ("127.0.0.1", networks.ADDRESS, networks.NEIGHBOUR)}
 ADDRESS = IP, PORT
 
 
@@ -58,6 +59,22 @@ def test_host_without_a_default_route_reaches_another_host(machine, forward):
     with instance(b"far", host=networks.NEIGHBOUR, where=machine.outside) as far:
         forward(table(far))
         assert ask(ADDRESS) == b"far"
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", networks.ADDRESS])
+def test_udp_server_on_the_clients_host_sees_that_host_and_can_reply(forward, host):
+    server, client = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
+    with server, client:
+        server.bind(("", 31000))
+        server.settimeout(60)
+        client.settimeout(60)
+        forward(table(Service.Instance(host=host, port=31000), protocol="udp"))
+
+        client.sendto(b"?", ADDRESS)
+        _, source = server.recvfrom(1)
+        server.sendto(b"!", source)
+
+        assert (source[0], client.recvfrom(1)) == (host, (b"!", ADDRESS))
 
 
 def test_listener_on_the_service_port_never_gets_the_connections(forward):

@@ -70,3 +70,14 @@ async def test_later_kernel_failure_keeps_the_addresses_and_is_retried(send, ker
 
     assert await send() == {"forwarding": "kernel", "unserved": {IP: "no memory"}}
     assert await send() == {"forwarding": "kernel", "unserved": {}}
+
+
+@pytest.mark.parametrize("earlier", ["kernel", "proxy"])
+async def test_changed_flag_waits_for_a_start_without_tasks(send, kernel, tmp_path, earlier):
+    kernel.join.side_effect = OSError if earlier == "proxy" else None
+    await send()
+    settings = SimpleNamespace(work_dir=str(tmp_path))
+
+    states = (SimpleNamespace(settings=settings, containers=each) for each in ({"c": None}, {}))
+
+    assert [manager.Services(each, "off").mode for each in states] == [earlier, ""]
