@@ -131,8 +131,7 @@ def is_still_needed(s: State, job: Job, attempt: Attempt) -> bool:
 
 
 def _is_leaving(attempt: Attempt, drained_id: str) -> bool:
-    is_drained = attempt.drain is not None and attempt.drain.deadline_s < math.inf
-    return (is_drained or attempt.agent_id == drained_id) and not attempt.lost_s
+    return (attempt.is_drained or attempt.agent_id == drained_id) and not attempt.lost_s
 
 
 def _shorten_drain_times(

@@ -110,6 +110,8 @@ def _delete(s: State, job: Job) -> None:
         s.erase(job, part)
     del s.jobs[job.name]
     s.files.release(job)
+    if s.addresses.of(job):
+        s.dirty.update(s.referrers.get(job.spec.name, {}))
     s.addresses.release(job)
     s.sweep_frameworks_of(job)
     s.dirty.pop(job, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -19,7 +20,12 @@ def assign(s: State, job: Job, version: Version) -> list[int]:
     name or else at the same position, and then an unused number.
     """
     named = _named(version)
-    kept = _inherited(job.current, version, named) if job.versions and named else {}
+    kept = {}
+    if job.versions and named:
+        # The rollback of a failed update returns to the numbers that clients still have.
+        stable = job.stable or job.current
+        returns = stable in _holders(job) and stable.revision == version.revision
+        kept = _inherited(stable if returns else job.current, version, named)
     unused = _unused(s, named)
     return [each or kept.get(position) or next(unused, 0) for position, each in enumerate(named)]
 
@@ -96,10 +102,20 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
         if other.owner != version.owner and (taken := common - kept):
             raise Conflict(
                 f"ports: service port {min(taken)} of {job.name!r} is used by another owner's job; "
-                "choose another service port"
+                "choose another service port; `container` numbers need not be unique"
             )
         shared |= common
-    return [f"service port {each} is also used by another job" for each in sorted(shared)]
+    warnings = [f"service port {each} is also used by another job" for each in sorted(shared)]
+    return warnings + _repeated(version)
+
+
+def _repeated(version: Version) -> list[str]:
+    pairs = zip(version.spec.task.ports, _named(version), strict=True)
+    uses = Counter((number, each) for port, number in pairs for each in port.protocols if number)
+    numbers = sorted({number for (number, _), count in uses.items() if count > 1})
+    return [
+        f"ports: service port {n} is used twice, and leads only to the last port" for n in numbers
+    ]
 
 
 def backfill(s: State, job: Job) -> None:

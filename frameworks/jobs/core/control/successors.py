@@ -53,7 +53,7 @@ def can_reload(job: Job, attempt: Attempt, version: Version, room: Room | None) 
 def reload(s: State, job: Job, attempt: Attempt, version: Version) -> None:
     """Assign a running task to a version, under which it must become stable again."""
     attempt.version, attempt.revision = version.number, version.revision
-    attempt.is_reloading, attempt.proven = True, False
+    attempt.is_reloading, attempt.has_reloaded, attempt.proven = True, True, False
     attempt.preparation = attempt.rendering = None
     s.save(job, attempt)
     s.journal.seal()

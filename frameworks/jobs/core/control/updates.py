@@ -67,7 +67,7 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
         update.best, update.progress_s = max(done, update.best), s.now_s
     if update.active and update.failures >= policy.failures:
         _fail(s, job, f"{update.failures} of the new tasks failed; the last: {update.message}")
-    elif update.active and (problem := _failing_sidecar(job)):
+    elif update.active and (problem := _failing_instance(job)):
         _fail(s, job, problem)
     elif not known:
         update.best = -1
@@ -79,13 +79,17 @@ def advance(s: State, job: Job, indices: Collection[int]) -> None:
         _check_deadline(s, job, update, f"{done} of {goal} instances are updated")
 
 
-def _failing_sidecar(job: Job) -> str:
-    """Describe a new instance whose sidecars keep exiting, or return ""."""
+def _failing_instance(job: Job) -> str:
+    """Describe a new instance that fails although its task keeps running, or return ""."""
     limit, revision = job.spec.update.failures, job.current.revision
+    # During a rollback, the failed probes may stem from the text that was just replaced.
+    is_rollback = job.update is not None and job.update.state == "rolling_back"
     for each in job.attempts.values():
         is_new = each.revision == revision and not (each.proven or each.stopping)
         if is_new and each.sidecar_failures >= limit:
             return f"a sidecar of instance {each.index} keeps exiting: {each.sidecar_exits}"
+        if is_new and each.has_reloaded and each.healthy is False and not is_rollback:
+            return f"instance {each.index} became unhealthy after a reload: {each.message}"
     return ""
 
 

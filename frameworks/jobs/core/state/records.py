@@ -265,6 +265,7 @@ class Attempt:
     extended_s: float = field(default=0.0, metadata={"format": 8})
     # Whether the task has moved to its revision in place, and may still lack the edited templates.
     is_reloading: bool = field(default=False, metadata={"format": 13})
+    has_reloaded: bool = field(default=False, init=False)
     preparation: Preparation | None = field(default=None, init=False)
     # Whether the run has counted this attempt as a success or a failure.
     is_counted: bool = field(default=False, init=False)
@@ -315,6 +316,11 @@ class Attempt:
     def ready(self) -> bool:
         """Whether the task is running, healthy and not stopping, so that discovery lists it."""
         return self.ran and bool(self.healthy) and not (self.stopping or self.dying or self.lost_s)
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the task's agent is being drained."""
+        return self.drain is not None and self.drain.deadline_s < math.inf
 
     @property
     def is_up(self) -> bool:

@@ -60,7 +60,11 @@ def obstacle(s: State, job: Job, version: Version) -> str:
     """Return why a version's templates cannot be rendered now, or an empty string."""
     for template, name, is_required in version.reads:
         if is_required and _read(s, job, version, name) == _EMPTY:
-            state = "has no ready endpoint" if visible(s, version, name) else "does not exist"
+            other = visible(s, version, name)
+            # A drain must not wait for a service that may stay down until the drain is over.
+            if other and version.stable and any(each.is_drained for each in job.attempts.values()):
+                continue
+            state = "has no ready endpoint" if other else "does not exist"
             return f"template {template.name!r}: job {name!r} {state}"
     return TOO_LARGE if len(endpoints_for(s, job, version)) > MAX_ENDPOINT_BYTES else ""
 

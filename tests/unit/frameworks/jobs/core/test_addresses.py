@@ -7,6 +7,7 @@ import pytest
 from frameworks.jobs.core.state import addresses
 from frameworks.jobs.core.templates import inputs
 from master.core import service_addresses
+from mesos_py.security.authorization.grants import user_grants
 from tests.kit.job_world.world import HTTP, World, service
 
 pytestmark = pytest.mark.long
@@ -208,3 +209,63 @@ def test_drain_stops_a_database_only_after_its_client_has_moved(is_apart):
 
     assert client.ended_s < database.signalled_s
     assert [each.host for each in world.alive("client")] == [spare]
+
+
+@pytest.mark.parametrize("fields", [{}, {"volume": {"id": "v", "path": "v", "size": "1MB"}}])
+def test_drain_of_a_client_does_not_wait_for_a_stopped_service(world, fields):
+    world.deploy(CLIENT | fields)
+    [client] = world.alive("client")
+    world.post("web", "stop")
+
+    world.drain(client.host, 900)
+
+    world.until(lambda: world.is_drained(client.host), within_s=60)
+    assert [each.rendered for each in world.alive("client")] == [client.rendered] * (not fields)
+
+
+def test_rollback_of_a_failed_update_restores_the_automatic_port(world):
+    before, ports = world.address(), [{"name": "http", "service": 80}]
+
+    assert world.deploy(service(command="run_s=1 code=1", ports=ports)) == "rolled_back"
+
+    assert world.address() == before
+
+
+def test_service_port_that_a_job_uses_twice_gives_a_warning(world):
+    reply = world.apply(service(ports=[{"name": each, "service": 80} for each in "ab"]))
+
+    assert "service port 80 is used twice" in reply["warnings"][0]
+
+
+def test_client_of_a_deleted_service_gets_a_warning(world):
+    world.deploy(CLIENT)
+
+    world.delete("web")
+    world.run_for(10)
+
+    assert "'web'" in world.status("client")["warning"]
+
+
+def test_job_of_another_tenant_does_not_get_the_address():
+    world = Forwarding()
+    world.set_acls(**{each: user_grants(each, ["*"], [each]) for each in ("ann", "bob")})
+    for world.principal, job in ("ann", service(**HTTP)), ("bob", CLIENT):
+        world.apply(job | {"user": world.principal})
+
+    world.run_for(30)
+
+    assert (len(world.alive("web")), world.launches("client")) == (1, [])
+
+
+def test_reloaded_template_that_fails_the_health_check_is_rolled_back_at_once():
+    world, template = Forwarding(), {"path": "lb.cfg", "on_change": "HUP"}
+    world.deploy(service(templates=[template | {"text": "good"}], **HTTP))
+    [proxy] = world.alive("web")
+    world.apply(service(templates=[template | {"text": "bad"}], **HTTP))
+    world.until(lambda: proxy.rendered == ["bad"], every_s=0.01)
+
+    proxy.sick = True
+    world.run_for(35)
+
+    assert world.status()["update"]["state"] == "rolled_back"
+    assert [each.rendered for each in world.alive("web")] == [["good"]]

@@ -207,7 +207,7 @@ def test_template_gets_no_endpoint_of_a_job_that_its_owner_may_not_see(world, ac
     world.run_for(61)
 
     assert reply["warnings"] == ["templates[0]: job 'web' does not exist, so it has no endpoints"]
-    assert world.alive("late")[0].info.templates.endpoints == '{"web":[]}'
+    assert world.alive("late")[0].info.templates.endpoints == '{"web":[],"@addresses":{}}'
     assert world.alive("lb")[0].rendered == ["0"]
 
 
