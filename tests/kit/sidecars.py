@@ -91,7 +91,6 @@ class SidecarContract:
 
         assert (task["exit_code"], host.output(task)) == (code, [*output, "sidecar stopped"])
 
-    @pytest.mark.extended
     def test_sidecar_that_keeps_exiting_fails_the_update(self, host):
         apply(
             host, type="service", sidecars=[logger(command="exit 4")], command=IDLE, kill_grace="1s"
