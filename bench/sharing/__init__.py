@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict
+from multiprocessing import get_context
 from typing import Final
 
-from bench.report import Result, Row
-from bench.sharing import real, simulated
+from bench.report import Result, Row, step
+from bench.sharing import overhead, real, simulated
 from bench.sharing.plots import draw
-from bench.sharing.summary import RESOURCES, Comparison
+from bench.sharing.summary import RESOURCES, Comparison, by_seed
 from bench.sharing.workload import (
     ALS,
     FACEBOOK,
@@ -24,9 +26,11 @@ from bench.sharing.workload import (
     PUBLISHED_GAIN_PERCENT,
     PUBLISHED_S,
     Scale,
+    experiments,
     generate,
 )
 from bench.stats import Spread, percentile
+from mesos_py.base import gc_tuning
 
 __all__ = ["draw", "run"]
 
@@ -37,6 +41,7 @@ SEEDS: Final = 3
 MAX_HOST_PERCENT: Final = 80.0
 # The minimum median speed-up of each workload, when it runs on the real frameworks.
 TARGETS: Final = {FACEBOOK: 1.14, LARGE: 1.9, ALS: 1.26, MPI: 0.96}
+OF_SIMULATED: Final = 0.9
 
 
 def run(quick: bool) -> Result:
@@ -44,12 +49,13 @@ def run(quick: bool) -> Result:
     small, full = (QUICK, QUICK) if quick else (REAL, Scale())
     seeds = 1 if quick else SEEDS
     measured, host = _measure_real(small, seeds)
-    print(f"simulating {full.nodes} nodes", flush=True)
-    modelled = simulated.compare_all([generate(full, seed) for seed in range(seeds)], full.nodes)
+    modelled, causes = _simulate(full, small, measured[0], seeds)
+    parts = {n: median_speedup(measured, n) / median_speedup(modelled, n) for n in NAMES}
     rows = [
         *comparison_rows("real", measured),
         *(_host_row(mode, percents) for mode, percents in host.items()),
         *comparison_rows("simulated", modelled),
+        *causes,
     ]
     notes = ["Task bodies sleep. Times are multiplied back to the published speed."]
     if max(map(statistics.mean, host.values())) > MAX_HOST_PERCENT:
@@ -59,9 +65,12 @@ def run(quick: bool) -> Result:
         name="sharing",
         title="sharing: one shared cluster against four static partitions",
         rows=rows,
-        aim="median speed-ups of " + ", ".join(f"{name} {TARGETS[name]:.2f}x" for name in NAMES),
-        reached=", ".join(f"{name} {median_speedup(measured, name):.2f}x" for name in NAMES),
-        met=meets_target(measured),
+        aim=f"{OF_SIMULATED:.0%} of the simulated median speed-ups, and "
+        + ", ".join(f"{name} {TARGETS[name]:.2f}x" for name in NAMES),
+        reached=", ".join(
+            f"{n} {median_speedup(measured, n):.2f}x ({parts[n]:.0%})" for n in NAMES
+        ),
+        met=meets_target(measured) and min(parts.values()) >= OF_SIMULATED,
         parameters={"real": asdict(small), "simulated": asdict(full), "seeds": seeds},
         details={
             "real": {"title": real_title, **asdict(measured[0]), "host_cpu_percent": host},
@@ -76,26 +85,38 @@ def _measure_real(scale: Scale, seeds: int) -> tuple[list[Comparison], dict[str,
     """Compare static partitions with a shared cluster, using real processes.
 
     Returns one comparison per seed, and the host's CPU utilization in the "static" and "shared"
-    runs. The seed varies only the Facebook workload, which alone has random arrivals. The other
-    workloads therefore run on their static partitions only once.
+    runs.
     """
-    first = generate(scale, 0)
-    mixes = [generate(scale, seed)[NAMES.index(FACEBOOK)] for seed in range(seeds)]
+    first, *others = experiments(scale, seeds)
     print("static partitions, seed 0", flush=True)
     static, static_host = real.measure([first], scale, shared=False)
-    if mixes[1:]:
+    if others:
         print("static partitions of the Facebook mix, other seeds", flush=True)
-        runs, percents = real.measure([[mix] for mix in mixes[1:]], scale, shared=False)
-        static += [static[0].with_workload(FACEBOOK, each) for each in runs]
-        static_host += percents
-    found, shared_host = [], []
-    for seed, mix in enumerate(mixes):
+        runs, percents = real.measure([each[:1] for each in others], scale, shared=False)
+        static, static_host = static + runs, static_host + percents
+    shared, shared_host = [], []
+    for seed, workloads in enumerate([first, *others]):
         print(f"shared cluster, seed {seed}", flush=True)
-        workloads = [mix if each.name == FACEBOOK else each for each in first]
-        (shared,), percents = real.measure([workloads], scale, shared=True)
-        found.append(Comparison(static[seed], shared))
+        runs, percents = real.measure([workloads], scale, shared=True)
+        shared += runs
         shared_host += percents
-    return found, {"static": static_host, "shared": shared_host}
+    return by_seed(static, shared), {"static": static_host, "shared": shared_host}
+
+
+@step
+def _simulate(
+    full: Scale, small: Scale, measured: Comparison, seeds: int
+) -> tuple[list[Comparison], list[Row]]:
+    """Simulate every seed at full size, and build the rows that explain the real runs of seed 0."""
+    workloads = generate(small, 0)
+    # Forking is unsafe after gRPC has started threads.
+    with ProcessPoolExecutor(None, get_context("spawn"), gc_tuning.settle) as pool:
+        results = simulated.compare_all(pool, experiments(full, seeds), full.nodes)
+        shared = pool.submit(overhead.repeat, measured.shared, workloads, small.nodes, True)
+        static = pool.submit(overhead.repeat, measured.static, workloads, small.nodes, False)
+        ideal, slowed = map(Comparison, static.result(), shared.result())
+        parts = {"seed 0, simulated": ideal, "with overhead": slowed, "seed 0, real": measured}
+        return results(), overhead.rows(parts, workloads, small.nodes)
 
 
 def published_speedup(name: str) -> float:

@@ -25,6 +25,8 @@ _CLI: Final = (sys.executable, "-m", "mesos_py.cli")
 _MAPPER: Final = "sh -c 'read number seconds && sleep $seconds && echo $number'"
 _STATUS_INTERVAL_S: Final = 5.0
 _COMMAND_TIMEOUT_S: Final = 60.0
+# An MPI job hangs if it takes this much longer than its ranks sleep.
+_MPI_START_S: Final = 60.0
 _EXECUTOR_OVERHEAD_MB: Final = 256
 # Ranks talk over loopback TCP, because each node is a PID namespace with its own host name.
 _OPEN_MPI: Final = "OMPI_MCA_pml=ob1 OMPI_MCA_btl=tcp,self OMPI_MCA_btl_tcp_if_include=lo"
@@ -130,7 +132,8 @@ def als_jobs(site: Site) -> Iterator[Submit]:
         source, output = (site.directory / f"{job.number}.{end}" for end in ("in", "out"))
         stages = [[duration_s / site.speed for duration_s in stage] for stage in job.stages]
         source.write_text(json.dumps({"conf": conf, "stages": stages}))
-        argv = [sys.executable, "-m", als.__name__, str(source), str(output)]
+        # With -m, the job's time would include importing the benchmark's plots and simulator.
+        argv = [sys.executable, "-P", als.__file__, str(source), str(output)]
         process = site.running.start(site.name, argv)
 
         def poll() -> float | None:
@@ -158,31 +161,37 @@ def mpi_jobs(site: Site) -> Iterator[Submit]:
 
     def submit(job: Job) -> Poll:
         ranks = len(job.stages[0])
-        script, output, mark = (site.directory / f"{job.number}.{e}" for e in ("sh", "out", "end"))
-        argv = [
-            "srun",
-            "--mpi=pmix",
-            "-n",
-            str(ranks),
-            str(program),
-            f"{job.stages[0][0] / site.speed}",
-        ]
+        script, output, errors, started, mark = (
+            site.directory / f"{job.number}.{e}" for e in ("sh", "out", "err", "start", "end")
+        )
+        duration_s = job.stages[0][0] / site.speed
+        # By default, srun lets the other ranks wait forever for one that has crashed.
+        argv = ["srun", "--kill-on-bad-exit", "--mpi=pmix", "-n", str(ranks)]
+        argv += [str(program), str(duration_s)]
+        limit_s = duration_s + _MPI_START_S
         script.write_text(
-            f"#!/bin/sh\ncd {shlex.quote(str(site.directory))}\n"
-            f"{_OPEN_MPI} {_PMIX} {shlex.join(argv)} > {output.name} 2> {job.number}.err\n"
+            f"#!/bin/sh\ncd {shlex.quote(str(site.directory))}\n: > {started.name}\n"
+            f"{_OPEN_MPI} {_PMIX} {shlex.join(argv)} > {output.name} 2> {errors.name}\n"
             f'echo "$? $(date +%s.%N)" > {mark.name}.new && mv {mark.name}.new {mark.name}\n'
         )
         qsub = ["qsub", "-o", os.devnull, "-e", os.devnull, "-l", f"nodes={ranks}:ppn=1"]
         _run([*qsub, str(script)], {"SLURM_CONF": str(home / "slurm.conf")})
 
+        def failure(what: str) -> BenchFailed:
+            log = "".join(each.read_text() for each in (output, errors) if each.exists())
+            return BenchFailed(f"{site.name} job {job.number} {what}:\n{log}")
+
         def poll() -> float | None:
             if not mark.exists():
+                if process.poll() is not None:
+                    raise failure(f"lost its batch system: {site.running.log_tail(site.name)}")
+                if started.exists() and time.time() > started.stat().st_mtime + limit_s:
+                    raise failure(f"did not end within {limit_s:.0f} s of its start")
                 return None
             code, ended_s = mark.read_text().split()
             # srun can exit with 0 when it fails to launch the ranks.
             if int(code) or not output.stat().st_size:
-                log = output.read_text() + output.with_suffix(".err").read_text()
-                raise BenchFailed(f"{site.name} job {job.number} failed (exit {code}):\n{log}")
+                raise failure(f"failed (exit {code})")
             _check(site, job, output.read_text(), f"{ranks} ranks, sum {sum(range(ranks))}\n")
             return float(ended_s)
 

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
-from concurrent.futures import ProcessPoolExecutor
-from multiprocessing import get_context
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Executor
 from typing import Final
 
 from bench.processes import BenchFailed
-from bench.report import step
 from bench.sharing.models import ExecutorModel, GangModel, Model, TaskModel
-from bench.sharing.summary import Comparison, Run
+from bench.sharing.summary import Comparison, Run, by_seed
 from bench.sharing.workload import (
     ALS,
     FACEBOOK,
@@ -47,25 +45,34 @@ def compare(workloads: Sequence[Workload], nodes: int) -> Comparison:
     )
 
 
-@step
-def compare_all(experiments: Sequence[Sequence[Workload]], nodes: int) -> list[Comparison]:
-    """Run `compare` for several experiments in parallel."""
-    if len(experiments) == 1:
-        return [compare(experiments[0], nodes)]
-    # Forking is unsafe after gRPC has started threads.
-    with ProcessPoolExecutor(len(experiments), get_context("spawn")) as pool:
-        return list(pool.map(compare, experiments, [nodes] * len(experiments)))
+def compare_all(
+    pool: Executor, experiments: Sequence[Sequence[Workload]], nodes: int
+) -> Callable[[], list[Comparison]]:
+    """Start simulating each seed's workloads, and return a function that waits for the results."""
+    # The longest simulations start first, so that all cores finish at about the same time.
+    shared = [pool.submit(simulate, each, nodes, shared=True) for each in experiments]
+    static = [pool.submit(simulate, experiments[0], nodes, shared=False)]
+    static += (
+        pool.submit(simulate, each[:1], nodes, shared=False, partitions=len(each))
+        for each in experiments[1:]
+    )
+    return lambda: by_seed([each.result() for each in static], [each.result() for each in shared])
 
 
-def simulate(workloads: Sequence[Workload], nodes: int, *, shared: bool) -> Run:
-    """Simulate the workloads on one `shared` cluster, or on equal static partitions."""
+def simulate(
+    workloads: Sequence[Workload], nodes: int, *, shared: bool, partitions: int = 0
+) -> Run:
+    """Simulate the workloads on one `shared` cluster, or on equal static partitions.
+
+    By default, there are as many `partitions` as workloads.
+    """
     loop, run = EventLoop(), Run.empty()
     frameworks: dict[str, Model] = {}
     schedules = [Schedule(workload) for workload in workloads]
     groups = [schedules] if shared else [[each] for each in schedules]
     for group in groups:
         cluster = VirtualCluster(loop, "drf", AllocatorOptions())
-        for _ in range(nodes // len(groups)):
+        for _ in range(nodes // (partitions or len(groups))):
             cluster.add_agent(Resources.of(cpus=NODE_CPUS, mem=NODE_MEM_MB))
         for schedule in group:
             name = schedule.workload.name

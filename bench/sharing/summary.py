@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import bisect
 import itertools
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from bench.sharing.workload import NAMES
+from bench.sharing.workload import FACEBOOK, NAMES
 
 RESOURCES: Final = ("cpus", "mem")
 
@@ -72,11 +73,18 @@ class Run:
         return [sum(each) for each in zip(*self.shares[resource].values(), strict=True)]
 
     def allocated_percent(self, resource: str, until_s: float) -> float:
-        """Return the mean allocation up to `until_s`. Each sample holds until the next one."""
-        totals = self.totals(resource)
+        """Return the mean allocation up to `until_s`."""
+        return 100 * self._integral(self.totals(resource), until_s) / until_s
+
+    def held_s(self, name: str) -> float:
+        """Return the CPU time that a workload held, in seconds of the whole cluster."""
+        return self._integral(self.shares["cpus"][name], self.end_s)
+
+    def _integral(self, samples: Sequence[float], until_s: float) -> float:
+        """Integrate samples over time. Each sample holds until the next one."""
         edges_s = [min(at_s, until_s) for at_s in (*self.times_s, until_s)]
         widths_s = (end_s - start_s for start_s, end_s in itertools.pairwise(edges_s))
-        return 100 * sum(a * b for a, b in zip(totals, widths_s, strict=True)) / until_s
+        return sum(a * b for a, b in zip(samples, widths_s, strict=True))
 
 
 @dataclass(frozen=True)
@@ -104,3 +112,9 @@ class Comparison:
         """Return the percentage points of allocation that sharing adds."""
         static, shared = self.allocated_percent(resource)
         return shared - static
+
+
+def by_seed(static: Sequence[Run], shared: Sequence[Run]) -> list[Comparison]:
+    """Pair the runs of each seed. All static runs but the first have only the Facebook mix."""
+    whole = [static[0], *(static[0].with_workload(FACEBOOK, each) for each in static[1:])]
+    return [Comparison(*pair) for pair in zip(whole, shared, strict=True)]

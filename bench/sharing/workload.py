@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 FACEBOOK, LARGE, ALS, MPI = NAMES = ("facebook", "large", "als", "mpi")
@@ -111,6 +111,19 @@ class Workload:
     jobs: Sequence[Job]
     serial: bool
 
+    @property
+    def work_s(self) -> float:
+        """The CPU time that the bodies of all tasks take."""
+        return sum(sum(stage) for job in self.jobs for stage in job.stages)
+
+    def stretched(self, factor: float) -> Workload:
+        """Return this workload with every task's duration multiplied by `factor`."""
+        jobs = [
+            replace(job, stages=tuple(tuple(factor * s for s in stage) for stage in job.stages))
+            for job in self.jobs
+        ]
+        return replace(self, jobs=jobs)
+
 
 def generate(scale: Scale, seed: int) -> list[Workload]:
     """Generate the workloads. A seed gives the same arrivals and job order at every scale."""
@@ -142,6 +155,16 @@ def generate(scale: Scale, seed: int) -> list[Workload]:
         )
         for name in NAMES
     ]
+
+
+def experiments(scale: Scale, seeds: int) -> list[list[Workload]]:
+    """Return the four workloads for each seed, with the Facebook mix first.
+
+    The seed varies only the Facebook mix, which alone has random arrivals. The other workloads
+    therefore need only one run on their static partitions.
+    """
+    others = generate(scale, 0)[1:]
+    return [[generate(scale, seed)[0], *others] for seed in range(seeds)]
 
 
 class Schedule:

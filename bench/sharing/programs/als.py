@@ -1,6 +1,6 @@
 """An RDD job: rank-1 alternating least squares with tasks that sleep for given durations.
 
-Usage: python -m bench.sharing.programs.als JOB.json RESULT.json
+Usage: python als.py JOB.json RESULT.json
 """
 
 from __future__ import annotations

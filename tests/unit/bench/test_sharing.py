@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from bench import sharing
 from bench.processes import BenchFailed
-from bench.sharing import simulated
+from bench.sharing import overhead, simulated
 from bench.sharing.programs import als
 from bench.sharing.summary import Comparison, Run
 from bench.sharing.workload import (
@@ -192,3 +193,22 @@ def test_a_simulated_job_that_cannot_run_fails_the_benchmark(monkeypatch):
 def test_an_als_stage_is_a_regularized_least_squares_fit():
     # Row 0 of the ratings is (1, 2), and row 1 is (2, 4).
     assert als.expected(1, 2) == pytest.approx([3 / 2.1, 6 / 2.1])
+
+
+def test_simulation_with_overhead_takes_as_long_as_the_run_that_it_repeats():
+    planned = workload(LARGE, (0, ((20,) * 8,)))
+    slow = simulated.simulate([planned.stretched(1.5)], 1, shared=True)
+    ideal, slowed = overhead.repeat(slow, [planned], 1, shared=True)
+    assert ideal.held_s(LARGE) * 4 == planned.work_s == 160
+    assert (ideal.job_sum_s(LARGE), slowed.job_sum_s(LARGE)) == (40, 60)
+
+
+def test_reusing_static_partitions_between_seeds_gives_the_result_of_separate_simulations():
+    large = workload(LARGE, (0, ((20,) * 8,)))
+    seeds = [[workload(FACEBOOK, (0, ((10,) * maps,))), large] for maps in (2, 12)]
+    with ThreadPoolExecutor(1) as pool:
+        found = simulated.compare_all(pool, seeds, 2)()
+    for reused, workloads in zip(found, seeds, strict=True):
+        separate = simulated.compare(workloads, 2)
+        assert reused.static.jobs == separate.static.jobs
+        assert reused.allocated_percent("cpus") == separate.allocated_percent("cpus")
