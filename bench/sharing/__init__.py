@@ -110,7 +110,7 @@ def _simulate(
     """Simulate every seed at full size, and build the rows that explain the real runs of seed 0."""
     workloads = generate(small, 0)
     # Forking is unsafe after gRPC has started threads.
-    with ProcessPoolExecutor(None, get_context("spawn"), gc_tuning.settle) as pool:
+    with ProcessPoolExecutor(seeds + 1, get_context("spawn"), gc_tuning.settle) as pool:
         results = simulated.compare_all(pool, experiments(full, seeds), full.nodes)
         shared = pool.submit(overhead.repeat, measured.shared, workloads, small.nodes, True)
         static = pool.submit(overhead.repeat, measured.static, workloads, small.nodes, False)

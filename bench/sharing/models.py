@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -20,8 +21,13 @@ from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
 _FOREVER_S: Final = float("inf")
-# Map tasks end at multiples of this interval, so that one allocation cycle handles many of them.
-_MAP_GRID_S: Final = 0.5
+# Maps and executors end, and demand is reported, at multiples of this interval. An allocation cycle
+# then handles many changes, as on a busy master. In virtual time, each would get its own cycle.
+_GRID_S: Final = 0.5
+
+
+def _on_grid(at_s: float) -> float:
+    return math.ceil(at_s / _GRID_S) * _GRID_S
 
 
 class _Framework(VirtualFramework):
@@ -84,11 +90,16 @@ class Model(ABC):
         needs = Need("running", self._slot, held), Need(WAITING, self._slot, waiting, gang=gang)
         return [replace(n, preemptible=self.is_preemptible) for n in needs if n.count > 0]
 
-    def _declare(self, _: None = None) -> None:
-        at_s = self._demand.update(self._needs, self._loop.now_s)
-        if at_s is not None and at_s not in self._wake_ups:
+    def _declare(self, not_before_s: float = 0.0) -> None:
+        at_s = _on_grid(max(self._loop.now_s, not_before_s))
+        if at_s not in self._wake_ups:
             self._wake_ups.add(at_s)
-            self._loop.at(at_s, self._declare, None)
+            self._loop.at(at_s, self._report_demand, at_s)
+
+    def _report_demand(self, at_s: float) -> None:
+        self._wake_ups.remove(at_s)
+        if (again_s := self._demand.update(self._needs, at_s)) is not None:
+            self._declare(again_s)
 
     def _want_offers(self, wanted: bool) -> None:
         if wanted != self._revived:
@@ -167,7 +178,7 @@ class TaskModel(Model):
             while len(tasks) < slots and (waiting := self._waiting()):
                 progress = min(waiting, key=lambda each: each.running)
                 duration_s, now_s = progress.start_task(), self._loop.now_s
-                end_s = round((now_s + duration_s) / _MAP_GRID_S) * _MAP_GRID_S
+                end_s = round((now_s + duration_s) / _GRID_S) * _GRID_S
                 tasks.append(self._new_task(end_s - now_s))
                 self._running[tasks[-1].task_id.value] = progress, duration_s
             self._framework.answer(offer, tasks)
@@ -243,7 +254,7 @@ class ExecutorModel(Model):
         del self._idle[executor]
         # Defer the kill, because its status update is delivered synchronously and would interrupt
         # the caller.
-        self._loop.after(0, self._framework.kill, self.held.pop(executor))
+        self._loop.at(_on_grid(self._loop.now_s), self._framework.kill, self.held.pop(executor))
 
     def _on_offers(self) -> None:
         for offer in list(self._framework.offers.values()):
