@@ -62,7 +62,10 @@ class JobMetrics:
         yield "job_storage_bytes", (), listing["storage"]["bytes"]
         yield "job_storage_limit_bytes", (), listing["storage"]["limit"]
         jobs = [each for each in listing["jobs"] if _is_visible(caller, each)]
-        for labels, count in Counter((each["type"], each["state"]) for each in jobs).items():
+        states: Counter[tuple[str, str]] = Counter()
+        for each in jobs:
+            states[each["type"], each["state"]] += each.get("count", 1)
+        for labels, count in states.items():
             yield "jobs", labels, count
         # Every submission has a new name, so series per submission would pile up in Prometheus.
         waiting: Counter[str] = Counter()
@@ -78,7 +81,7 @@ class JobMetrics:
 async def _list_jobs(host: JobHost) -> _Json | None:
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            listing: _Json = await host.request(UNRESTRICTED, "GET", "/jobs", {}, None)
+            listing: _Json = await host.request(UNRESTRICTED, "GET", "/jobs:metrics", {}, None)
     except (TimeoutError, MesosPyError):
         return None
     return listing

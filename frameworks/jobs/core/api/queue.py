@@ -20,7 +20,7 @@ _MAX_EXPLAINED: Final = 20
 def listing(s: State) -> Json:
     """List the jobs that have running or waiting tasks, in each owner's order."""
     backlog_name = cache(partial(demand.backlog_name, s))
-    counts = {job: _count_waiting(s, job) for job in s.jobs.values()}
+    counts = {job: _count_waiting(s, job) for job in s.jobs.values() if not job.is_ended_submission}
     rows, explained = [], 0
     for job in sorted((j for j in counts if counts[j] or j.attempts), key=demand.precedence):
         version = job.wants[0].version if job.wants else job.current

@@ -11,6 +11,7 @@ from frameworks.jobs.core.api import (
     definitions,
     dry_run,
     endpoints,
+    listing,
     proposals,
     queue,
     resolving,
@@ -25,8 +26,8 @@ from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
-from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
-from frameworks.jobs.core.state import naming, store
+from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.state import naming
 from frameworks.jobs.core.state.records import Job, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
@@ -38,6 +39,7 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 MAX_REQUEST_IDS: Final = changes.MAX_REQUEST_IDS
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
+_FOR_MASTER: Final = {"/queue": queue.listing, "/jobs:metrics": listing.for_metrics}
 _OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))
 # Maps (method, action) to the handler and the body fields that the handler accepts.
 _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
@@ -80,13 +82,14 @@ def handle(
     if is_job and method == "GET" and action in ("", "history", "export"):
         return _read(s, caller, own or access.find(s, caller, name), action, query)
     if (method, path) == ("GET", "/jobs"):
-        return _of_type(s, caller, query_of(query, "type")["type"]) if query else _list(s, caller)
+        kind = query_of(query, "type").get("type")
+        return listing.of_all(s, caller) if kind is None else listing.of_type(s, caller, kind)
     query_of(query)
     if (method, path) == ("POST", "/jobs"):
         known = "job", "secrets", "defaults", "dry_run", "files_user", "owner", "keep_instances"
         return _apply(scheduler, caller, body_of(body, *known))
-    if (method, path) == ("GET", "/queue") and caller is UNRESTRICTED:
-        return queue.listing(s)
+    if method == "GET" and path in _FOR_MASTER and caller is UNRESTRICTED:
+        return _FOR_MASTER[path](s)
     if (method, path) == ("GET", "/volumes"):
         return volumes.listing(s, caller)
     if (method, path) == ("POST", "/volumes:forget"):
@@ -103,46 +106,6 @@ def handle(
 
 def _name(s: State, caller: Caller, job: Job) -> Json:
     return {"name": naming.name_for(s, caller.principal, job)}
-
-
-def _list(s: State, caller: Caller) -> Json:
-    hints = {
-        task_id: {"batch_job" if orphan.run else "service": name}
-        for name, orphans in s.rewind.orphans.items()
-        for task_id, orphan in orphans.items()
-    }
-    visible = set(access.visible_jobs(s, caller))
-    jobs = (j for _, j in sorted(s.jobs.items()) if j in visible or access.is_own(caller, j))
-    return {
-        "jobs": [views.summary(s, job) | _name(s, caller, job) for job in jobs if _is_listed(job)],
-        "orphans": [
-            {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
-            | hints.get(task_id, {})
-            for framework in s.frameworks.values()
-            if access.may_view(caller, framework.account.user)
-            for task_id, agent_id in framework.orphans.items()
-        ],
-        "storage": {"bytes": s.stored_bytes(), "limit": store.MAX_BYTES},
-        **({"warning": s.rewind.hold} if s.rewind.hold else {}),
-    }
-
-
-def _of_type(s: State, caller: Caller, kind: str) -> Json:
-    fields.choice("type", kind, SERVICE, SYSTEM, BATCH)
-    named = sorted((j.name, j) for j in s.jobs.values() if j.type == kind and _is_listed(j))
-    jobs = (
-        j for _, j in named if access.may_view(caller, j.current.user) or access.is_own(caller, j)
-    )
-    return {"jobs": [views.summary(s, job) | _name(s, caller, job) for job in jobs]}
-
-
-def _is_listed(job: Job) -> bool:
-    """Return whether a job appears in the job list.
-
-    The idle jobs of unnamed submissions are omitted, because there may be thousands.
-    """
-    submission = job.submission
-    return submission is None or submission.is_named or bool(job.attempts) or job.is_charged
 
 
 def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, str]) -> Json:

@@ -48,6 +48,7 @@ class Ledger:
     """The submissions by number, in ascending order.
 
     Attributes:
+        unfinished: The numbers of the submissions that have not ended.
         active: The storage used by each active submission and by each shared file.
         history: The storage used by each ended submission.
         waiters: Maps (submission number, index) to the jobs that wait for that index to end. The
@@ -61,6 +62,7 @@ class Ledger:
         self._journal, self._jobs = journal, jobs
         self.next_number = int(records.get(_NEXT_KEY, b"1"))
         self.all = _load(records)
+        self.unfinished: set[int] = set()
         self.active: Budget[int | str] = Budget()
         self.history: Budget[int] = Budget()
         self.waiters: dict[tuple[int, int | None], dict[Job, None]] = {}
@@ -147,7 +149,9 @@ class Ledger:
         submission.size = self._journal.size_of(_key(number)) or len(store.encode(submission))
         self.active.discard(number)
         self.history.discard(number)
+        self.unfinished.add(number)
         if submission.end_s is not None:
+            self.unfinished.remove(number)
             size = sum(map(self._journal.size_of, _keys_of(submission)))
             self.history.add(submission.payer, number, size)
         elif job is not None:

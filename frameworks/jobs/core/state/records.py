@@ -675,6 +675,12 @@ class Job:
         """Whether the job is a submission that still has only its original version and run."""
         return self.submission is not None and len(self.versions) == len(self.runs) == 1
 
+    @property
+    def is_ended_submission(self) -> bool:
+        """Whether the job is a submission that has ended, and has not been changed since."""
+        has_ended = self.submission is not None and self.submission.end_s is not None
+        return has_ended and not self.attempts and self.is_as_submitted
+
     def is_pausable(self, version: Version) -> bool:
         """Return whether a new task of a version may lend its CPUs."""
         given = self.spec.pausable

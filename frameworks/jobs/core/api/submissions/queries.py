@@ -65,6 +65,8 @@ def _candidates(
             # The credential covers only one submission. Reject the request, because a filtered list
             # would suggest that the owner's other submissions have ended.
             raise out_of_scope(caller, "all submissions", scope)
+        if query.get("active") == "true":
+            return [s.ledger.all[number] for number in sorted(s.ledger.unfinished)]
         return s.ledger.all.values()
     found = {}
     for text in query["number"].split(","):

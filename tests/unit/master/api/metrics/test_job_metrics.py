@@ -71,6 +71,11 @@ async def test_each_job_type_exports_its_own_series():
     }
 
 
+async def test_row_that_stands_for_several_jobs_counts_them_all():
+    ended = NIGHTLY | {"submission": 1, "schedule": None, "state": "failed", "count": 40}
+    assert (await scrape(host_of(ended, ended)))["jobs batch failed"] == 80
+
+
 async def test_submissions_share_one_series_per_role():
     runs = [NIGHTLY | {"name": f"run-{n}", "submission": n, "schedule": None} for n in (1, 2, 3)]
     found = await scrape(host_of(*runs))

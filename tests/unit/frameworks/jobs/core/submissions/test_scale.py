@@ -1,6 +1,7 @@
 """Long queues, and the budgets of active and ended work."""
 
 import base64
+from collections import Counter
 
 import pytest
 
@@ -113,3 +114,29 @@ def test_equal_secret_files_are_stored_once_and_deleted_with_the_last_job(world)
     assert volume.source.secret.value.data == b"x" * 90_000
     world.run_for(10)
     assert world.stored("file") == []
+
+
+def test_metrics_count_ended_submissions_without_a_row_for_each(world):
+    for number, command in enumerate(["run_s=1"] * 5 + ["run_s=1 code=1"] * 3 + ["forever"] * 2):
+        job = {"command": command, "cpus": 0.1, "mem": 32, "retries": 0}
+        world.request("POST", "/submissions", {"job": job, "job_name": f"job-{number}"})
+    world.run_for(60)
+    rows = sorted(
+        (each["state"], each["count"]) for each in world.shell.peek("/jobs:metrics")["jobs"]
+    )
+    assert rows == [("failed", 3), ("running", 1), ("running", 1), ("succeeded", 5)]
+    listed = Counter(each["state"] for each in world.shell.peek("/jobs")["jobs"])
+    assert listed == {"failed": 3, "running": 2, "succeeded": 5}
+    with pytest.raises(NotFound):
+        world.request("GET", "/jobs:metrics")
+
+
+def test_active_submissions_stay_in_order_after_a_requeue_and_a_failover(world):
+    first, second, third = (world.submit(each) for each in ("run_s=500", "run_s=1", "forever"))
+    world.finish(first)
+    assert (world.listed(active="true"), world.listed(active="false")) == ([third], [first, second])
+    world.request("POST", f"/submissions/{first}:requeue", {})
+    assert world.listed(active="true") == [first, third]
+    world.fail_over()
+    world.run_for(30)
+    assert world.listed(active="true") == [first, third]
