@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from mesos_py.base.linux_signals import SIGNALS as SIGNALS  # noqa: PLC0414
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import fields
 from mesos_py.config.types import duration_s, duration_text
@@ -17,16 +18,6 @@ DEFAULT_NOTICE_SIGNAL: Final = "SIGUSR1"
 NOTICE_SIGNALS: Final = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 DEFAULT_KILL_MODE: Final = "program"
 
-_STANDARD: Final = (
-    "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP "
-    "TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
-)
-# Linux signal numbers are hard-coded, because the client's system may number them differently.
-SIGNALS: Final = {
-    **{f"SIG{name}": number for number, name in enumerate(_STANDARD.split(), 1)},
-    "SIGRTMIN": 34,
-    **{f"SIGRTMIN+{offset}": 34 + offset for offset in range(1, 31)},
-}
 _NAMES: Final = {
     **{str(number): name for name, number in SIGNALS.items()},
     **{f"SIGRTMAX-{64 - number}": name for name, number in SIGNALS.items() if number >= 34},

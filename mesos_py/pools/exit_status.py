@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from typing import Final
 
-from mesos_py.model.stopping import SIGNALS
+from mesos_py.base.linux_signals import SIGNALS
 
 KILLED: Final = -SIGNALS["SIGKILL"]
 _NAMES: Final = {number: name for name, number in SIGNALS.items()}

@@ -8,11 +8,17 @@ import sys
 from dataclasses import replace
 from functools import partial
 
-from frameworks.rdd.executor import fork_server, settings, worker
-from frameworks.runtime.sandbox_access import SandboxAccess
+from mesos_py.cli import process
 
 
 def main() -> int:
+    # The executor's CPU is allocated but does no work until these imports have finished.
+    process.pause_gc()
+    import asyncio  # noqa: F401 (both sides of the fork need it)
+
+    from frameworks.rdd.executor import fork_server, settings, worker
+    from frameworks.runtime.sandbox_access import SandboxAccess
+
     given, secret = settings.from_environment()
     tls = settings.certificate_from()
     settings.remove_secret()
@@ -25,6 +31,7 @@ def main() -> int:
     server = fork_server.ForkServer.start(partial(worker.run, given), partial(worker.load, given))
     from frameworks.rdd.executor import parent
 
+    process.resume_gc()
     return parent.run(given, secret, tls, server)
 
 

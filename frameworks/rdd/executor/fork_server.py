@@ -99,8 +99,8 @@ def _serve(link: socket.socket, run: Run, load: Callable[[], None]) -> int:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     load()
-    gc.collect()
     gc.freeze()
+    gc.enable()
     server = _Server(link, run)
     try:
         server.serve()
