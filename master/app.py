@@ -179,6 +179,7 @@ class MasterDaemon:
             state, relay = self._leader_state, self._start_relay(stack, server, http)
             router = OperatorRouter(state, advertised, stats.local, uploads, self._guard, relay)
             server.serve(state, router)
+            await self._serve_json_calls(stack, server, router)
             self._start_backups(stack, server, leadership, uploads)
             http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)
@@ -272,6 +273,18 @@ class MasterDaemon:
 
             pool = FrontEndPool(server.server, count, flags.front_end_threshold, flags.log_format)
             self._front_ends = server.server.front_ends = pool
+
+    async def _serve_json_calls(
+        self, stack: contextlib.AsyncExitStack, server: GrpcServer, router: OperatorRouter
+    ) -> None:
+        """Serve JSON calls on the gRPC port, unless grpcio owns that port."""
+        if self.flags.front == "lean":
+            from master.api.json_calls import JsonCalls
+
+            http = JsonCalls(router, self._guard).server
+            await http.prepare()
+            stack.push_async_callback(http.close)
+            server.server.add_json_calls(http.new_protocol)
 
     def _start_relay(
         self, stack: contextlib.AsyncExitStack, server: GrpcServer, http: MasterHttpServer

@@ -22,10 +22,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
 import grpc
 
 from mesos_py.base import master_address
-from mesos_py.base.address import Address, parse_address
-from mesos_py.base.backoff import next_delay_s
-from mesos_py.election.parse import parse_where
-from mesos_py.election.search import new_search
+from mesos_py.base.address import Address
+from mesos_py.election import leader_client
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -34,9 +32,7 @@ from mesos_py.errors import (
     NotLeader,
     Unavailable,
 )
-from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
-from mesos_py.security.known_masters import KnownMasters
 from mesos_py.transport import rpc
 from mesos_py.v1 import (
     agent_pb2,
@@ -67,12 +63,7 @@ T = TypeVar("T")
 DEFAULT_MASTER: Final = master_address.DEFAULT_MASTER
 # How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
-# The maximum number of IDs in a filter, which keeps a request well below the message size limit.
-MAX_FILTER_IDS: Final = 10_000
-_FIRST_PAUSE_S: Final = 0.1
-_MAX_PAUSE_S: Final = 2.0
-# gRPC treats a deadline that overflows as expired.
-_MAX_TIMEOUT_S: Final = 1e8
+MAX_FILTER_IDS: Final = leader_client.MAX_FILTER_IDS
 # A stream that lasted longer than gRPC's connect timeout was healthy, even without data.
 _QUIET_STREAM_S: Final = 25.0
 
@@ -84,7 +75,7 @@ class LogPart(NamedTuple):
     data: bytes
 
 
-class OperatorClient:
+class OperatorClient(leader_client.LeaderClient):
     """A blocking client that sends operator calls to the leading master.
 
     Not thread-safe. Use it as a context manager or call `close`.
@@ -109,17 +100,7 @@ class OperatorClient:
         election_timeout_s: float = 0.0,
         identity: Identity | None = None,
     ) -> None:
-        self.identity = identity or Identity.from_environment(master=master)
-        if master is None:
-            master = default_master(self.identity.defaults)
-        self._masters = parse_where(master, identity=self.identity)
-        self._known = KnownMasters.of(master)
-        self.timeout_s = timeout_s
-        self.election_timeout_s = election_timeout_s
-        self.deadline = math.inf
-        # Whether the last search found signs of an election.
-        self._electing = False
-        self._leader: Address | None = None
+        super().__init__(master, timeout_s, election_timeout_s, identity)
         self._channels: dict[tuple[Address, object], grpc.Channel] = {}
 
     def __enter__(self) -> OperatorClient:
@@ -638,7 +619,7 @@ class OperatorClient:
         request = agent_pb2.ReadLogRequest(path=path, offset=offset, length=length, follow=follow)
         request.framework_id.value = framework_id
         request.task_id.value = task_id
-        retry = _Retry(FOLLOW_PATIENCE_S if follow else self.timeout_s)
+        retry = leader_client.Retry(FOLLOW_PATIENCE_S if follow else self.timeout_s)
         # Without `follow`, fail immediately unless some data has been read.
         may_retry = follow and resume
         # After a failover, NotFound is temporary until the task's agent re-registers.
@@ -727,9 +708,6 @@ class OperatorClient:
             )
         )
 
-    def _capped(self, timeout_s: float) -> float:
-        return max(0.0, min(timeout_s, _MAX_TIMEOUT_S, self.deadline - time.monotonic()))
-
     def _execute(self, call: pb.Call, stub: OperatorServiceStub, timeout_s: float) -> pb.Response:
         response = stub.Execute(call, timeout=timeout_s, metadata=self.identity.metadata())
         if self._known is not None:
@@ -739,57 +717,18 @@ class OperatorClient:
         return response
 
     def _call_leader(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
+        return self._ask_leader(partial(self._send, send))
+
+    def _probe(self, address: Address, timeout_s: float) -> None:
+        self._send(partial(self._execute, pb.Call(type=pb.Call.GET_WEIGHTS)), address, timeout_s)
+
+    def _send(
+        self, send: Callable[[OperatorServiceStub, float], T], address: Address, timeout_s: float
+    ) -> T:
         try:
-            return self._search(send)
-        except MasterUnreachable:
-            if not (self._electing and self._capped(self.election_timeout_s)):
-                raise
-        self._wait_for_election()
-        return self._search(send)
-
-    def _wait_for_election(self) -> None:
-        """Poll with a read-only call, because the caller's may not be safe to repeat."""
-        probe = pb.Call(type=pb.Call.GET_WEIGHTS)
-        retry = _Retry(self.election_timeout_s, self.deadline)
-        while True:
-            try:
-                self._search(partial(self._execute, probe))
-                return
-            except MasterUnreachable:
-                if not (self._electing and retry.pause()):
-                    raise
-
-    def _may_be_replaced(self, error: Exception) -> bool:
-        """Return whether `error` may mean that the leader listed in ZooKeeper has died.
-
-        A leader that rejects this client's TLS certificate is alive.
-        """
-        return not isinstance(self._masters, list) and rpc.TLS_REJECTED not in str(error)
-
-    def _search(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
-        self._electing = False
-        deadline = time.monotonic() + self._capped(self.timeout_s)
-        search = new_search(self._masters, self._leader, deadline)
-        failures: list[str] = []
-        while (address := search.next()) is not None:
-            # An unresponsive address must leave time to try the others.
-            share_s = max(deadline - time.monotonic(), 0.0) / (search.others + 1)
-            try:
-                response = send(self._stub(address), share_s)
-            except grpc.RpcError as raw:
-                error = _convert_error(raw, address)
-                if not isinstance(error, (MasterUnreachable, NotLeader)):
-                    raise error from raw
-                failures.append(str(error))
-                if isinstance(error, NotLeader) or self._may_be_replaced(error):
-                    self._electing = True
-                if isinstance(error, NotLeader) and error.leader:
-                    search.redirected(parse_address(error.leader))
-            else:
-                self._leader = address
-                return response
-        self._leader = None
-        raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
+            return send(self._stub(address), timeout_s)
+        except grpc.RpcError as raw:
+            raise _convert_error(raw, address) from raw
 
     def _stub(self, address: Address) -> OperatorServiceStub:
         # Include the TLS settings in the cache key. An open channel keeps using its old
@@ -798,28 +737,6 @@ class OperatorClient:
         if key not in self._channels:
             self._channels[key] = rpc.open_blocking_channel(address, self.identity)
         return OperatorServiceStub(self._channels[key])
-
-
-class _Retry:
-    """Exponential backoff with a timeout that starts at the first failure after a reset."""
-
-    def __init__(self, patience_s: float, deadline: float = math.inf) -> None:
-        self._timeout_s, self._deadline = patience_s, deadline
-        self.reset()
-
-    def reset(self) -> None:
-        self._until: float | None = None
-        self._pause_s = _FIRST_PAUSE_S
-
-    def pause(self) -> bool:
-        """Sleep before the next attempt, or return False if that would exceed the timeout."""
-        if self._until is None:
-            self._until = min(time.monotonic() + self._timeout_s, self._deadline)
-        if time.monotonic() + self._pause_s > self._until:
-            return False
-        time.sleep(self._pause_s)
-        self._pause_s = next_delay_s(self._pause_s, _MAX_PAUSE_S)
-        return True
 
 
 def advance(request: agent_pb2.ReadLogRequest, chunk: agent_pb2.LogChunk) -> bool:

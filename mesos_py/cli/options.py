@@ -12,12 +12,14 @@ import click
 from click.core import ParameterSource
 
 from mesos_py.base import master_address
+from mesos_py.base.backoff import ELECTION_TIMEOUT_S
 from mesos_py.cli import process
 from mesos_py.config import textfiles
 from mesos_py.config.types import Kind, duration_s, resource_size, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
 
 if TYPE_CHECKING:
+    from mesos_py.json_client import JsonClient
     from mesos_py.operator import OperatorClient
 
 P = ParamSpec("P")
@@ -146,12 +148,21 @@ def environ_with_master(env_prefix: str) -> dict[str, str]:
 
 def open_master(master: str | None, timeout_s: float) -> OperatorClient:
     """Open a client. It waits out a leader election unless --timeout was given."""
-    from mesos_py.election import ELECTION_TIMEOUT_S
     from mesos_py.operator import OperatorClient
 
+    return _open(OperatorClient, master, timeout_s)
+
+
+def _open_for_queries(master: str | None, timeout_s: float) -> JsonClient:
+    from mesos_py.json_client import JsonClient
+
+    return _open(JsonClient, master, timeout_s)
+
+
+def _open(kind: Callable[..., T], master: str | None, timeout_s: float) -> T:
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
-    client = OperatorClient(
+    client = kind(
         master or None,
         timeout_s=timeout_s,
         election_timeout_s=ELECTION_TIMEOUT_S if waits else 0.0,
@@ -162,13 +173,23 @@ def open_master(master: str | None, timeout_s: float) -> OperatorClient:
 
 def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:
     """Decorate a command to add --master and --timeout and pass it an open client."""
+    return _with_client(open_master, function)
 
+
+def with_json_client(function: Callable[Concatenate[JsonClient, P], T]) -> Callable[..., T]:
+    """Decorate a command like `with_master`, but pass it a client that starts more quickly."""
+    return _with_client(_open_for_queries, function)
+
+
+def _with_client(
+    connect: Callable[[str | None, float], Any], function: Callable[..., T]
+) -> Callable[..., T]:
     @master_option
     @timeout_option
     @functools.wraps(function)
     def command(master: str | None, timeout_s: float, **options: Any) -> T:
-        with open_master(master, timeout_s) as client, naming_the_default(master):
-            return function(client, **options)  # type: ignore[call-arg]
+        with connect(master, timeout_s) as client, naming_the_default(master):
+            return function(client, **options)
 
     return command
 

@@ -11,41 +11,25 @@ from typing import TYPE_CHECKING, Any, Final
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.cli.output import Row, amount, printable
 from mesos_py.errors import InvalidValue
+from mesos_py.transport.json_calls import with_all_fields
 
 if TYPE_CHECKING:
-    from google.protobuf.message import Message
-
+    from mesos_py.json_client import JsonClient
     from mesos_py.operator import OperatorClient
 
 _UNITS: Final = {"gpus": "GPU", "cpus": "CPU", "mem": "", "disk": " disk"}
 _MAX_USERS_AHEAD: Final = 5
 
 
-def fetch(client: OperatorClient) -> dict[str, Any] | None:
+def fetch(client: JsonClient | OperatorClient) -> dict[str, Any] | None:
     """Return the queue as JSON, or None if the master is too old. Raises MesosPyError."""
     try:
-        queue = _json(client.queue())
+        queue = client.queue()
     except InvalidValue as error:
         if error.field != "type":
             raise
         return None
-    return queue
-
-
-def _json(message: Message) -> dict[str, Any]:
-    """Convert a message of queue.proto, with None for each unset field."""
-    found: dict[str, Any] = {}
-    for field in message.DESCRIPTOR.fields:
-        value = getattr(message, field.name)
-        if field.has_presence:
-            is_set = message.HasField(field.name)
-            value = (_json(value) if field.message_type else value) if is_set else None
-        elif isinstance(value, Mapping):
-            value = dict(sorted(value.items()))
-        elif not isinstance(value, str | int | float):
-            value = [_json(each) if field.message_type else each for each in value]
-        found[field.name] = value
-    return found
+    return queue if isinstance(queue, dict) else with_all_fields(queue)
 
 
 def resources(amounts: Mapping[str, float]) -> str:

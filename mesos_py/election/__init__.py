@@ -1,17 +1,22 @@
 """Leader election and detection."""
 
+import importlib
+from typing import TYPE_CHECKING, Any
+
 from mesos_py.base.address import Address
-from mesos_py.election.base import (
-    ELECTION_TIMEOUT_S,
-    Backoff,
-    Contender,
-    Detector,
-    Patience,
-    Standing,
-    rest,
-)
-from mesos_py.election.parse import parse_contender, parse_master, parse_where
-from mesos_py.election.standalone import StandaloneContender, StandaloneDetector
+
+if TYPE_CHECKING:
+    from mesos_py.election.base import (
+        ELECTION_TIMEOUT_S,
+        Backoff,
+        Contender,
+        Detector,
+        Patience,
+        Standing,
+        rest,
+    )
+    from mesos_py.election.parse import parse_contender, parse_master, parse_where
+    from mesos_py.election.standalone import StandaloneContender, StandaloneDetector
 
 __all__ = [
     "ELECTION_TIMEOUT_S",
@@ -28,3 +33,11 @@ __all__ = [
     "parse_where",
     "rest",
 ]
+
+
+def __getattr__(name: str) -> Any:
+    # Import lazily, because the blocking clients in this package need neither asyncio nor protobuf.
+    for part in ("base", "parse", "standalone") if name in __all__ else ():
+        if hasattr(module := importlib.import_module(f"{__name__}.{part}"), name):
+            return getattr(module, name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

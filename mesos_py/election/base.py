@@ -9,18 +9,17 @@ from __future__ import annotations
 import asyncio
 import enum
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Final
 
 from mesos_py.base.address import Address
+from mesos_py.base.backoff import ELECTION_TIMEOUT_S as ELECTION_TIMEOUT_S
+from mesos_py.base.backoff import Backoff as Backoff
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.v1 import types_pb2
 
 # All peers learn of a new leader at once, so reconnects are spread over this interval.
 NEWS_SPREAD_S: Final = 0.25
-# How long commands and frameworks wait for an election that is in progress.  A dead leader
-# is replaced when its session expires, and ZooKeeper grants at most 40 to 60 s by default.
-ELECTION_TIMEOUT_S: Final = 120.0
 
 
 class Detector(ABC):
@@ -113,36 +112,6 @@ class Contender(ABC):
     @abstractmethod
     async def resign(self) -> None:
         """Step down or withdraw from the election, which ends `watch`. Idempotent."""
-
-
-class Backoff:
-    """Exponential backoff with jitter.
-
-    The n-th delay is 50% to 100% of `min(first_s * 2**n, cap_s)`. The lower bound protects a master
-    that is starting up. `random` returns a number in [0, 1).
-    """
-
-    def __init__(self, first_s: float, cap_s: float, random: Callable[[], float]) -> None:
-        if not 0 < first_s <= cap_s < float("inf"):
-            raise ValueError(f"expected 0 < first_s <= cap_s, got {first_s} and {cap_s}")
-        self._first_s = first_s
-        self._cap_s = cap_s
-        self._random = random
-        self._ceiling_s = first_s
-
-    def next(self) -> float:
-        """Return the delay before the next attempt, in seconds."""
-        ceiling_s = self._ceiling_s
-        self._ceiling_s = next_delay_s(ceiling_s, self._cap_s)
-        return ceiling_s * (0.5 + 0.5 * self._random())
-
-    def part_of(self, width_s: float) -> float:
-        """Return a random delay of at most `width_s` seconds."""
-        return width_s * self._random()
-
-    def reset(self) -> None:
-        """Restart from `first_s`. Call this once a connection has proved stable."""
-        self._ceiling_s = self._first_s
 
 
 class Patience:

@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address, parse_address
-from mesos_py.election.base import Contender, Detector
-from mesos_py.election.standalone import LearningDetector, StandaloneContender, StandaloneDetector
-from mesos_py.election.zookeeper.security import with_identity
-from mesos_py.election.zookeeper.url import ZooKeeperUrl, is_zookeeper, parse_url
+from mesos_py.election.zookeeper.url import is_zookeeper
 from mesos_py.errors import InvalidValue
 from mesos_py.security.known_masters import KnownMasters
 
 if TYPE_CHECKING:
+    from mesos_py.election.base import Contender, Detector
+    from mesos_py.election.zookeeper.url import ZooKeeperUrl
     from mesos_py.security.identity import Identity
 
 # The Mesos default.
@@ -28,7 +27,7 @@ def parse_where(
     InvalidValue naming `field`, with credentials masked.
     """
     if is_zookeeper(text):
-        return with_identity(parse_url(text, field), identity)
+        return _parse_zookeeper(text, field, identity)
     if not text.strip():
         reason = "must not be empty; expected host:port, h1:p1,h2:p2 or zk://h1:p1,h2:p2/path"
         raise InvalidValue(field, text, reason)
@@ -52,8 +51,10 @@ def parse_master(
 
     `session_timeout_s` is the requested ZooKeeper session timeout. Raises InvalidValue.
     """
+    from mesos_py.election.standalone import LearningDetector, StandaloneDetector
+
     where = parse_where(text, field, identity=identity)
-    if isinstance(where, ZooKeeperUrl):
+    if not isinstance(where, list):
         # Import kazoo only when it is needed.
         from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
@@ -74,9 +75,18 @@ def parse_contender(
 
     Raises InvalidValue.
     """
+    from mesos_py.election.standalone import StandaloneContender
+
     if text is None:
         return StandaloneContender()
-    url = with_identity(parse_url(text, field), identity)
+    url = _parse_zookeeper(text, field, identity)
     from mesos_py.election.zookeeper.contender import ZooKeeperContender
 
     return ZooKeeperContender(url, session_timeout_s)
+
+
+def _parse_zookeeper(text: str, field: str, identity: Identity | None) -> ZooKeeperUrl:
+    from mesos_py.election.zookeeper.security import with_identity
+    from mesos_py.election.zookeeper.url import parse_url
+
+    return with_identity(parse_url(text, field), identity)

@@ -5,13 +5,15 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.election.parse import SESSION_TIMEOUT_S
-from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MasterUnreachable
+
+if TYPE_CHECKING:
+    from mesos_py.election.zookeeper.url import ZooKeeperUrl
 
 MAX_REDIRECTS: Final = 5
 _FIRST_PAUSE_S: Final = 0.1
@@ -101,6 +103,6 @@ def new_search(
     where: ZooKeeperUrl | list[Address], last: Address | None, deadline_s: float
 ) -> Search:
     """Create a search that starts with `last`, the leader found by the previous request."""
-    if isinstance(where, ZooKeeperUrl):
-        return ZooKeeperSearch(where, last, deadline_s)
-    return ListSearch(where, last)
+    if isinstance(where, list):
+        return ListSearch(where, last)
+    return ZooKeeperSearch(where, last, deadline_s)

@@ -163,6 +163,12 @@ class HttpServer:
 
     async def start(self, ip: str, port: int, flag: str = "http-port") -> int:
         """Start listening and return the port. Port 0 picks a free one. Raises PortInUse."""
+        await self.prepare()
+        self.port = await self.add_port(ip, port, flag)
+        return self.port
+
+    async def prepare(self) -> None:
+        """Get ready to serve connections, without listening."""
         limits = self._limits
         app = web.Application(client_max_size=limits.body_bytes)
         # Exact routes match faster than the catch-all pattern.
@@ -183,8 +189,6 @@ class HttpServer:
             **SERVER_OPTIONS,
         )
         await runner.setup()
-        self.port = await self.add_port(ip, port, flag)
-        return self.port
 
     async def add_port(self, ip: str, port: int, flag: str, tls: ServerTls | None = None) -> int:
         """Listen on a further port, optionally with another certificate. Raises PortInUse."""
@@ -206,10 +210,10 @@ class HttpServer:
         if self._limits.silence_s:
             keepalive.bound(listening, self._limits.silence_s)
         if self.guard.tls is not None:
-            self._listening.append(TlsListener(listening, self._accept, self.guard, tls))
+            self._listening.append(TlsListener(listening, self.new_protocol, self.guard, tls))
         else:
             loop = asyncio.get_running_loop()
-            self._listening.append(await loop.create_server(self._accept, sock=listening))
+            self._listening.append(await loop.create_server(self.new_protocol, sock=listening))
         return int(listening.getsockname()[1])
 
     async def close(self) -> None:
@@ -227,9 +231,12 @@ class HttpServer:
     async def adopt(self, connection: socket.socket) -> None:
         """Serve a connection that was accepted on another port. Raises OSError."""
         tls = self.guard.tls.context("http/1.1") if self.guard.tls is not None else None
-        await asyncio.get_running_loop().connect_accepted_socket(self._accept, connection, ssl=tls)
+        await asyncio.get_running_loop().connect_accepted_socket(
+            self.new_protocol, connection, ssl=tls
+        )
 
-    def _accept(self) -> asyncio.Protocol:
+    def new_protocol(self) -> asyncio.Protocol:
+        """Return the protocol for a new connection, which refuses it if the server is full."""
         server = self._runner.server if self._runner is not None else None
         if server is None:
             return _RejectConnection()

@@ -1,4 +1,4 @@
-"""The JSON encoding of jobs API requests, replies and errors."""
+"""The requests, replies and errors of the jobs API as protobuf messages."""
 
 from __future__ import annotations
 
@@ -8,41 +8,26 @@ from typing import Any, Final
 
 from mesos_py import errors
 from mesos_py.http.error_responses import status_of
+from mesos_py.model import job_calls
 from mesos_py.v1.jobs_pb2 import Request, Response
 
-PREFIX: Final = "/jobs/v1"
-# The label that holds the name of the task's job.
-JOB_LABEL: Final = "mesos_py.job"
-MAX_BODY_BYTES: Final = 1024 * 1024
-# The query parameter that makes a request a long poll.
-AFTER: Final = "after"
-LONG_POLL_S: Final = 30.0
-
-_CLASSES: Final = {
-    each.code: each
-    for each in vars(errors).values()
-    if isinstance(each, type) and issubclass(each, errors.MesosPyError) and "code" in vars(each)
-}
+PREFIX: Final = job_calls.PREFIX
+JOB_LABEL: Final = job_calls.JOB_LABEL
+MAX_BODY_BYTES: Final = job_calls.MAX_BODY_BYTES
+AFTER: Final = job_calls.AFTER
+LONG_POLL_S: Final = job_calls.LONG_POLL_S
 
 
 def make_request(
     method: str, path: str, query: Mapping[str, str] | None = None, body: object = None
 ) -> Request:
     """Build a request for a path below PREFIX. Raises InvalidValue."""
-    try:
-        data = b"" if body is None else json.dumps(body, separators=(",", ":")).encode()
-    except (TypeError, ValueError) as error:
-        raise errors.InvalidValue("body", "", f"cannot be sent as JSON: {error}") from None
-    return raw_request(method, PREFIX + path, query or {}, data)
+    return Request(**job_calls.make_call(method, path, query, body)._asdict())
 
 
 def raw_request(method: str, path: str, query: Mapping[str, str], body: bytes) -> Request:
     """Build a request for a full path. Raises InvalidValue."""
-    for field, text in (("path", path), *(("query", f"{k}={v}") for k, v in query.items())):
-        try:
-            text.encode()
-        except UnicodeEncodeError:
-            raise errors.InvalidValue(field, text, "is not valid UTF-8") from None
+    job_calls.check_text(path, query)
     return Request(method=method, path=path, query=query, body=body)
 
 
@@ -54,7 +39,7 @@ def json_response(content: object, status: int = 200) -> Response:
 def error_response(error: errors.MesosPyError) -> Response:
     """Encode an error so that `content_of` raises it again."""
     content: dict[str, object] = {"code": error.code, "message": error.message}
-    for name in _arguments(type(error)):
+    for name in job_calls.error_arguments(type(error)):
         content[name] = getattr(error, name)
     if isinstance(error, errors.InvalidValue):
         content["value"] = _plain(error.value)
@@ -63,21 +48,7 @@ def error_response(error: errors.MesosPyError) -> Response:
 
 def content_of(response: Response) -> Any:
     """Decode a reply, or raise the MesosPyError that it holds."""
-    content = json.loads(response.body)
-    if response.status < 400:
-        return content
-    kind = _CLASSES.get(content["code"], errors.MesosPyError)
-    error = kind(*(content[name] for name in _arguments(kind) or ("message",)))
-    # Use the server's message unchanged. The exception's constructor could format it differently,
-    # by quoting a value that the server converted to a string.
-    error.message, error.args = content["message"], (content["message"],)
-    raise error
-
-
-def _arguments(kind: type[errors.MesosPyError]) -> tuple[str, ...]:
-    if issubclass(kind, errors.InvalidValue):
-        return "field", "value", "reason"
-    return ("kind", "name", "reason") if issubclass(kind, errors.NotFound) else ()
+    return job_calls.content_of(job_calls.Reply(response.status, response.body))
 
 
 def _plain(value: object) -> object:

@@ -99,6 +99,13 @@ class KnownMasters:
         """Return the source of a result of `location`, or None for an explicit address."""
         return master.known if isinstance(master, _Location) else None
 
+    def has_learned(self, content: str) -> bool:
+        """Return whether the `content` of a signed list equals the stored list."""
+        try:
+            return MasterList.parse(json.loads(content)) == self.learned
+        except (ValueError, RecursionError, InvalidValue):
+            return False
+
     def learn(self, signed: SignedMasterList, get_tls: Callable[[], Tls | None]) -> None:
         """Adopt and store the list in a leader's reply. Failures are only logged."""
         if not signed.content or signed == self._last_offered:

@@ -18,6 +18,7 @@ from mesos_py import errors
 from mesos_py.base.address import Address, parse_address
 from mesos_py.security.tls import tls_errors
 from mesos_py.transport.outbox import Outbox
+from mesos_py.transport.wire_errors import TLS_REJECTED, decode_error, parts_of
 from mesos_py.version import VERSION
 
 if TYPE_CHECKING:
@@ -236,10 +237,6 @@ LEADER_KEY: Final = "leader"
 # gRPC replaces a status whose trailing metadata exceeds 8 KiB. These limits are in UTF-8 bytes;
 # escaping and base64 can expand them sixfold.
 _MAX_DETAILS: Final = 1000
-TLS_REJECTED: Final = (
-    "it rejected the TLS connection; gRPC needs a client certificate from an authority "
-    "that the server trusts, and a token is not enough (see MESOS_PY_IDENTITY)"
-)
 _MAX_FIELD: Final = 150
 
 WRITE_FAILED: Final = "Internal error from Core"
@@ -249,15 +246,6 @@ _CLOSED_EARLY: Final = re.compile(
 )
 _STATUS_POLL_S: Final = 0.005
 _STATUS_POLLS: Final = 40
-
-# Constructor arguments of the error classes that do not take a plain message.
-_PARTS: Final[dict[type[errors.MesosPyError], tuple[str, ...]]] = {
-    errors.InvalidValue: ("field", "value", "reason"),
-    errors.InvalidResources: ("field", "value", "reason"),
-    errors.NotFound: ("kind", "name", "reason"),
-    errors.NotLeader: ("leader",),
-    errors.Superseded: ("epoch", "newer"),
-}
 
 
 class Status(NamedTuple):
@@ -285,7 +273,7 @@ def to_status(error: BaseException) -> Status:
         return Status(
             status_code(error), f"internal error: {type(error).__name__}; see the log", ()
         )
-    parts = {name: _part(getattr(error, name)) for name in _parts_of(type(error))}
+    parts = {name: _part(getattr(error, name)) for name in parts_of(type(error))}
     encoded = json.dumps({"code": error.code, "parts": parts}, ensure_ascii=False).encode()
     metadata: list[tuple[str, str | bytes]] = [(ERROR_KEY, encoded)]
     if isinstance(error, errors.NotLeader):
@@ -313,7 +301,7 @@ def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.M
         return errors.NotLeader(_leader(metadata[LEADER_KEY]))
     encoded = metadata.get(ERROR_KEY)
     if isinstance(encoded, bytes):
-        decoded = _decode_error(encoded, details)
+        decoded = decode_error(encoded, details)
         if decoded is not None:
             return decoded
     return _error_from_code(code, details, str(peer))
@@ -456,23 +444,6 @@ def _connect_failure(message: str) -> str:
     return re.sub(r"^connect: (.*) \(\d+\)$", r"\1", reason)
 
 
-def _decode_error(encoded: bytes, details: str) -> errors.MesosPyError | None:
-    # The metadata is untrusted. If it is malformed, the caller falls back to the status code.
-    try:
-        content = json.loads(encoded)
-        cls, parts = _CLASS_BY_CODE[content["code"]], content["parts"]
-        names = _parts_of(cls)
-        if names:
-            return cls(*(parts[name] for name in names))
-        return cls(details)
-    except (ValueError, TypeError, LookupError, RecursionError):
-        return None
-
-
-def _parts_of(cls: type[errors.MesosPyError]) -> tuple[str, ...]:
-    return next((_PARTS[base] for base in cls.__mro__ if base in _PARTS), ())
-
-
 def _part(value: object) -> object:
     if value is None or isinstance(value, (bool, int, float)):
         return value
@@ -494,18 +465,6 @@ def _leader(value: str | bytes) -> str | None:
         return None
 
 
-def _classes_by_code(cls: type[errors.MesosPyError]) -> dict[str, type[errors.MesosPyError]]:
-    classes: dict[str, type[errors.MesosPyError]] = {}
-    for sub in cls.__subclasses__():
-        classes.update(_classes_by_code(sub))
-    # A subclass that inherits this code must not replace its base.
-    classes[cls.code] = cls
-    return classes
-
-
-_CLASS_BY_CODE: Final = _classes_by_code(errors.MesosPyError)
-
-
 __all__ = [
     "ERROR_KEY",
     "KEEPALIVE_S",
@@ -515,6 +474,7 @@ __all__ = [
     "OLDEST_PROTOCOL_VERSION",
     "PROTOCOL_VERSION",
     "STATUS_OF",
+    "TLS_REJECTED",
     "LinkTimeouts",
     "Outbox",
     "Status",

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
-from click.shell_completion import CompletionItem
 
 from mesos_py.cli import process
-from mesos_py.cli.completers import WAIT_S
 from mesos_py.cli.options import naming_the_default
 
 if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
     from frameworks.jobs.client import JobClient
 
 
@@ -26,7 +26,7 @@ def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Ite
     retries. A polling caller retries by itself, so that it can report an outage and be interrupted.
     """
     from frameworks.jobs.client import JobClient
-    from mesos_py.election import ELECTION_TIMEOUT_S
+    from mesos_py.base.backoff import ELECTION_TIMEOUT_S
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
@@ -43,6 +43,10 @@ def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Ite
 
 def complete_name(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Complete a job's name in a shell. Any error produces no candidates."""
+    from click.shell_completion import CompletionItem
+
+    from mesos_py.cli.completers import WAIT_S
+
     try:
         with connect(ctx.params.get("master"), WAIT_S, polls=True) as client:
             jobs = client.request("GET", "/jobs")["jobs"]

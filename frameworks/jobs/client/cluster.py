@@ -8,12 +8,10 @@ from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
 from frameworks.jobs.client.submissions import lacks_submissions
+from frameworks.jobs.protocol import Json
+from mesos_py.election.leader_client import MAX_FILTER_IDS
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.model.job_requests import JOB_LABEL
-from mesos_py.operator import MAX_FILTER_IDS
-from mesos_py.resources import gpus
-from mesos_py.v1 import operator_pb2 as op
-from mesos_py.v1 import types_pb2
+from mesos_py.model.job_calls import JOB_LABEL
 
 
 @dataclass
@@ -46,6 +44,8 @@ class Agent:
 
     def gpu_resource(self, model: str) -> str | None:
         """Return the agent's resource that serves a model or MIG profile, or None if none does."""
+        from mesos_py.resources import gpus
+
         if gpus.is_profile(model):
             return name if (name := gpus.slice_resource(model)) in self.total else None
         own = self.attributes.get(gpus.MODEL_ATTRIBUTE, "")
@@ -106,14 +106,13 @@ class ClusterCalls(Connection):
         """
         if not 0 <= sample < 2**32:
             raise InvalidValue("sample", sample, f"must be from 0 to {2**32 - 1}")
-        wanted = op.Call.AgentFilter(sample=sample, sample_by=sample_by) if sample else None
-        call = op.Call(type=op.Call.GET_AGENTS, agent_filter=wanted)
+        wanted = {"sample": sample, "sample_by": list(sample_by)} if sample else None
         with self._within(self._call_limit_s):
-            reply = self._repeat(lambda: self._operator.execute(call))
-            found = [each for each in reply.get_agents.agents if each.state != "gone"]
-            ids = [each.agent_info.id.value for each in found]
+            listed = self._query("GET_AGENTS", "agents", agent_filter=wanted)
+            found = [each for each in listed if each.get("state") != "gone"]
+            ids = [each["agent_info"]["id"]["value"] for each in found]
             system = self._system_resources(ids if sample and len(ids) <= MAX_FILTER_IDS else [])
-        agents = (_agent(each, system[each.agent_info.id.value]) for each in found)
+        agents = (_agent(each, system[each["agent_info"]["id"]["value"]]) for each in found)
         return sorted(agents, key=lambda each: each.host)
 
     def roles(self) -> list[Role]:
@@ -124,18 +123,21 @@ class ClusterCalls(Connection):
         """
         default = self.identity.defaults.role or "*"
         found = {default: Role(default, default=True)}
-        for each in self._repeat(self._operator.roles):
-            past = each.past_usage
-            found[each.name] = Role(
-                name=each.name,
-                default=each.name == default,
-                weight=each.weight,
-                share=each.share,
-                used=_amounts(each.resources),
-                guarantee={name: n.value for name, n in each.policy.guarantees.items()},
-                limit={name: n.value for name, n in each.policy.limits.items()},
-                past_usage=_amounts(past.resources),
-                past_usage_by_user={user.name: _amounts(user.resources) for user in past.users},
+        for each in self._query("GET_ROLES", "roles"):
+            name, past, policy = each["name"], each.get("past_usage", {}), each.get("policy", {})
+            found[name] = Role(
+                name=name,
+                default=name == default,
+                weight=float(each.get("weight", 0)),
+                share=float(each.get("share", 0)),
+                used=_amounts(each.get("resources", ())),
+                guarantee={key: _number(n) for key, n in policy.get("guarantees", {}).items()},
+                limit={key: _number(n) for key, n in policy.get("limits", {}).items()},
+                past_usage=_amounts(past.get("resources", ())),
+                past_usage_by_user={
+                    user.get("name", ""): _amounts(user.get("resources", ()))
+                    for user in past.get("users", ())
+                },
             )
         return list(found.values())
 
@@ -160,65 +162,81 @@ class ClusterCalls(Connection):
                 end_time=each.end.nanoseconds / 1e9,
                 hosts=sorted({place.hostname for place in each.placements} or each.hosts),
             )
-            for status in self._repeat(self._operator.advance_reservations)
+            for status in self._repeat(lambda: self._operator.advance_reservations())
             for each in [status.reservation]
         ]
 
     def expected_starts(self) -> dict[int, float]:
         """Return the start times that `mesos-py queue` expects, by submission number."""
         try:
-            entries = self._repeat(self._operator.queue).entries
+            entries = self._repeat(self._calls.queue)["entries"]
         except InvalidValue:
             return {}  # Release 0.4.0 has no estimates.
-        return {each.number: each.start_time for each in entries if each.number and each.start_time}
+        return {e["number"]: e["start_time"] for e in entries if e["number"] and e["start_time"]}
 
-    def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[types_pb2.Resource]]:
+    def _query(self, kind: str, key: str, **arguments: object) -> list[Json]:
+        """Make an operator call, and return the list `key` of its response."""
+        reply = self._repeat(lambda: self._calls.execute({"type": kind, **arguments}))
+        return list(reply.get(kind.lower(), {}).get(key, ()))
+
+    def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[Json]]:
         """Return the resources that system jobs hold, by agent ID.
 
         If `agent_ids` is empty, all agents are included.
         """
-        held: defaultdict[str, list[types_pb2.Resource]] = defaultdict(list)
+        held: defaultdict[str, list[Json]] = defaultdict(list)
         try:
             jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
         except InvalidValue:
             # A master of release 0.3.0 rejects the `type` filter.
             jobs = self.request("GET", "/jobs")["jobs"]
         if names := {job["name"] for job in jobs if job["type"] == "system"}:
-            wanted = op.Call.GetTasks(agent_ids=agent_ids, max_completed=0)
-            call = op.Call(type=op.Call.GET_TASKS, get_tasks=wanted)
-            reply = self._repeat(lambda: self._operator.execute(call))
-            for task in reply.get_tasks.tasks:
-                if any(e.key == JOB_LABEL and e.value in names for e in task.labels.labels):
-                    held[task.agent_id.value] += task.resources
+            wanted = {"agent_ids": agent_ids, "max_completed": 0}
+            for task in self._query("GET_TASKS", "tasks", get_tasks=wanted):
+                labels = task.get("labels", {}).get("labels", ())
+                if any(e["key"] == JOB_LABEL and e.get("value") in names for e in labels):
+                    held[task["agent_id"]["value"]] += task.get("resources", ())
         return held
 
 
-def _agent(agent: op.Response.GetAgents.Agent, system: Iterable[types_pb2.Resource]) -> Agent:
-    from mesos_py.cli.rows import agent_row
-
-    row = agent_row(agent)
+def _agent(agent: Json, system: Iterable[Json]) -> Agent:
+    info, hidden, drain = agent["agent_info"], agent.get("allocated_to_others", ()), None
+    if "drain_info" in agent:
+        drain = "drained" if agent["drain_info"].get("state") == "DRAINED" else "draining"
     return Agent(
-        id=row["id"],
-        host=row["hostname"],
-        state=agent.state,
-        active=agent.active and not agent.deactivated,
-        drain=row["drain"],
-        problems=row["problems"],
-        attributes={
-            name: f"{value:.15g}" if isinstance(value, float) else str(value)
-            for name, value in row["attributes"].items()
-        },
-        total=_amounts(agent.total_resources),
-        used=_amounts([*agent.allocated_resources, *agent.allocated_to_others]),
+        id=info["id"]["value"],
+        host=info.get("hostname", ""),
+        state=agent.get("state", ""),
+        active=agent.get("active", False) and not agent.get("deactivated"),
+        drain=drain,
+        problems={each["check"]: each.get("message", "") for each in agent.get("problems", ())},
+        attributes={each["name"]: _attribute(each) for each in info.get("attributes", ())},
+        total=_amounts(agent.get("total_resources", ())),
+        used=_amounts([*agent.get("allocated_resources", ()), *hidden]),
         system=_amounts(system),
-        hidden=_amounts(agent.allocated_to_others),
-        kept_for_gpus=_amounts(agent.kept_for_gpus) or None,
+        hidden=_amounts(hidden),
+        kept_for_gpus=_amounts(agent.get("kept_for_gpus", ())) or None,
     )
 
 
-def _amounts(resources: Iterable[types_pb2.Resource]) -> dict[str, float]:
+def _attribute(attribute: Json) -> str:
+    if "scalar" in attribute:
+        return f"{_number(attribute['scalar']):.15g}"
+    if "ranges" in attribute:
+        spans = (f"{each['begin']}-{each['end']}" for each in attribute["ranges"].get("range", ()))
+        return f"[{','.join(spans)}]"
+    if "set" in attribute:
+        return "{" + ",".join(attribute["set"].get("item", ())) + "}"
+    return str(attribute.get("text", {}).get("value", ""))
+
+
+def _number(scalar: Json) -> float:
+    return float(scalar.get("value", 0))
+
+
+def _amounts(resources: Iterable[Json]) -> dict[str, float]:
     milli: Counter[str] = Counter()
     for each in resources:
-        if each.HasField("scalar"):
-            milli[each.name] += round(each.scalar.value * 1000)
+        if "scalar" in each:
+            milli[each["name"]] += round(_number(each["scalar"]) * 1000)
     return {name: amount / 1000 for name, amount in milli.items()}

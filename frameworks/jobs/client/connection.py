@@ -8,19 +8,20 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from frameworks.jobs.client import https, task_access
-from mesos_py.election.base import ELECTION_TIMEOUT_S, Backoff
+from mesos_py.base.backoff import ELECTION_TIMEOUT_S, Backoff
 from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
+from mesos_py.json_client import PROBE, JsonClient
+from mesos_py.model.job_calls import AFTER, LONG_POLL_S, Call, Reply, content_of, make_call
 from mesos_py.model.job_credentials import PROBE_PATH, job_token_in
-from mesos_py.model.job_requests import AFTER, LONG_POLL_S, content_of, make_request
-from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
-from mesos_py.v1 import operator_pb2 as op
-from mesos_py.v1.jobs_pb2 import Request, Response
 from mesos_py.wait_reasons import findings_of
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import https
+    from mesos_py.operator import OperatorClient
 
 T = TypeVar("T")
 
@@ -39,10 +40,10 @@ class Connection:
     ) -> None:
         if deadline_s is not None and not deadline_s > 0:
             raise InvalidValue("deadline_s", deadline_s, "must be positive")
-        self._operator = OperatorClient(
+        self._calls = JsonClient(
             master, timeout_s=timeout_s, election_timeout_s=election_timeout_s, identity=identity
         )
-        self.identity = self._operator.identity
+        self.identity = self._calls.identity
         self._retry_s = election_timeout_s
         self._has_connected = self._knows_leader = False
         self._master = default_master(self.identity.defaults) if master is None else master
@@ -65,11 +66,13 @@ class Connection:
 
         The client can query and control only the submission `own_number`.
         """
+        from frameworks.jobs.client import https, task_access
+
         with contextlib.ExitStack() as files:
             number, master, identity = task_access.read(
                 os.environ if environ is None else environ, files
             )
-            addresses = master.removeprefix(https.SCHEME)
+            addresses = master.removeprefix(task_access.HTTPS)
             client = cls(
                 addresses,
                 identity,
@@ -77,7 +80,7 @@ class Connection:
                 election_timeout_s=election_timeout_s,
                 deadline_s=deadline_s,
             )
-            if master.startswith(https.SCHEME):
+            if master.startswith(task_access.HTTPS):
                 client._https = https.HttpsMasters(addresses, identity)
             client._files = files.pop_all()
         client.own_number = number
@@ -94,7 +97,7 @@ class Connection:
 
     def close(self) -> None:
         """Close all connections. Idempotent."""
-        self._operator.close()
+        self._calls.close()
         self._files.close()
 
     def request(
@@ -104,7 +107,7 @@ class Connection:
         if method == "POST" and (body is None or isinstance(body, Mapping)):
             # The request ID makes the POST idempotent, so it can be retried after a lost reply.
             body = {"request_id": os.urandom(16).hex(), **(body or {})}
-        request = make_request(method, path, query, body)
+        request = make_call(method, path, query, body)
         wait_s = LONG_POLL_S if AFTER in request.query else 0.0
         try:
             return self._repeat(lambda: content_of(self._exchange(request, wait_s)), wait_s)
@@ -121,15 +124,20 @@ class Connection:
             found = self._operator.explain(framework_id)
         return findings_of(found)
 
+    @property
+    def _operator(self) -> OperatorClient:
+        """The gRPC client. Get it anew for each call, so that the current deadline applies."""
+        return self._calls.grpc()
+
     @contextlib.contextmanager
     def _within(self, limit_s: float) -> Iterator[None]:
         """Make the requests in a block fail with Unavailable once `limit_s` has passed."""
         outer = self._deadline
-        self._operator.deadline = self._deadline = min(outer, time.monotonic() + limit_s)
+        self._calls.deadline = self._deadline = min(outer, time.monotonic() + limit_s)
         try:
             yield
         finally:
-            self._operator.deadline = self._deadline = outer
+            self._calls.deadline = self._deadline = outer
 
     def _repeat(self, call: Callable[[], T], wait_s: float = 0.0) -> T:
         """Retry an idempotent call until a leader answers or the deadline passes."""
@@ -153,24 +161,24 @@ class Connection:
                         raise
                 time.sleep(pause_s)
 
-    def _exchange(self, request: Request, wait_s: float) -> Response:
+    def _exchange(self, request: Call, wait_s: float) -> Reply:
         if self._https is None:
-            return self._operator.call_jobs(request, wait_s)
+            return self._calls.call_jobs(request, wait_s)
         return self._https.call(request, self._reply_deadline(wait_s))
 
     def _reply_deadline(self, wait_s: float = 0.0) -> float:
-        return min(self._deadline, time.monotonic() + self._operator.timeout_s + wait_s)
+        return min(self._deadline, time.monotonic() + self._calls.timeout_s + wait_s)
 
     def _mark_connected(self) -> None:
-        self._has_connected, self._operator.election_timeout_s = True, 0.0
+        self._has_connected, self._calls.election_timeout_s = True, 0.0
 
     def _find_leader(self) -> None:
         """Make a quick call that only a leader answers, to skip unresponsive masters early."""
         if self._https is not None:
             self._https.find_leader(self._reply_deadline())
         elif job_token_in(self.identity.headers().get("Authorization")) is None:
-            self._operator.execute(op.Call(type=op.Call.GET_WEIGHTS))
+            self._calls.execute(PROBE)
         else:
             # A job's token is not valid for the operator API, so probe the jobs API instead.
-            self._operator.call_jobs(make_request("GET", PROBE_PATH), is_probe=True)
+            self._calls.call_jobs(make_call("GET", PROBE_PATH), is_probe=True)
         self._knows_leader = True

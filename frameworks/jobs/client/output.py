@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from frameworks.jobs.client.submission_types import Usage
 from frameworks.jobs.client.submissions import SubmissionCalls
 from frameworks.jobs.protocol import Json, job_path
-from mesos_py.base.consumption import utilization
 from mesos_py.errors import Conflict, NotFound
 
 if TYPE_CHECKING:
@@ -17,6 +16,8 @@ if TYPE_CHECKING:
 
 
 def _combined(totals: Sequence[TotalUsage]) -> Usage:
+    from mesos_py.base.consumption import utilization
+
     busy_s = sum(each.gpu_busy_seconds for each in totals)
     return Usage(
         max(each.peak_memory_bytes for each in totals) or None,
@@ -51,10 +52,14 @@ class OutputCalls(SubmissionCalls):
         tasks = [task for each in groups.values() for task in each]
         agents = {task["agent_id"] for task in tasks}
         only = agents.pop() if len(agents) == 1 else None
+
+        def fetch(framework_id: str) -> Any:
+            return self._operator.usage(framework_id, only)
+
         measured = {
             container.executor_id.value: container.total_usage
             for framework_id in {task["framework_id"] for task in tasks}
-            for agent in self._repeat(partial(self._operator.usage, framework_id, only)).agents
+            for agent in self._repeat(partial(fetch, framework_id)).agents
             for container in agent.containers
             if container.HasField("total_usage")
         }

@@ -11,15 +11,13 @@ from dataclasses import asdict
 from functools import cached_property
 from typing import Any, Final, Literal, TypeAlias
 
-from frameworks.jobs.client import task_access
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
 from frameworks.jobs.protocol import FieldWarning, Json
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
-from mesos_py.model.job_requests import AFTER, LONG_POLL_S
-from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.job_calls import AFTER, LONG_POLL_S
 
 # A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
 Indices: TypeAlias = Iterable[int] | int | str | None
@@ -108,7 +106,9 @@ class SubmissionCalls(DefinitionCalls):
 
     @cached_property
     def _task_variables(self) -> dict[str, str]:
-        return self._repeat(lambda: task_access.variables(self._master, self._operator))
+        from frameworks.jobs.client import task_access
+
+        return self._repeat(lambda: task_access.variables(self._master, self._calls))
 
     def submissions(
         self,
@@ -232,7 +232,7 @@ class SubmissionCalls(DefinitionCalls):
         """List submissions, and retry the request during an outage. Raises TimeoutError."""
         # Give the first request time to finish, so that even a timeout of 0 returns the current
         # state.
-        limit_s = max(until - time.monotonic(), 0.0 if revision else self._operator.timeout_s)
+        limit_s = max(until - time.monotonic(), 0.0 if revision else self._calls.timeout_s)
         cause = None
         while limit_s > 0:
             try:
@@ -296,6 +296,8 @@ class SubmissionCalls(DefinitionCalls):
 
         With `force`, an operator overrides the role's maximum, booked starts and the calendar.
         """
+        from mesos_py.model.task_states import TASK_RUNNING
+
         found = self.submission(number)
         index = (number - found.number or None) if index is None else index
         ids = {each.task_id for each in found.records if index in (None, each.index)}

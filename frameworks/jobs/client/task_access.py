@@ -2,33 +2,32 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ipaddress
 import os
 import re
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
-from frameworks.jobs.client import https
 from mesos_py.base.address import Address
 from mesos_py.election.parse import parse_master, parse_where
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.json_client import JsonClient
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
-from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
-from mesos_py.v1 import operator_pb2 as op
 
 NUMBER_VARIABLE: Final = "MESOS_PY_SUBMISSION"
 MASTER_VARIABLE: Final = "MESOS_PY_JOB_MASTER"
 # This variable holds PEM CA certificates, or _SYSTEM to use the host's trust store. It is empty if
 # TLS is off.
 CA_VARIABLE: Final = "MESOS_PY_JOB_CA"
+# The prefix of a list of the masters' HTTP addresses: https://HOST:PORT,HOST:PORT
+HTTPS: Final = "https://"
 _SYSTEM: Final = "system"
 _CERTIFICATE: Final = rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
 
 
-def variables(master: str, operator: OperatorClient) -> dict[str, str]:
+def variables(master: str, operator: JsonClient) -> dict[str, str]:
     """Return the environment variables for a new submission's tasks. They contain no secrets."""
     authorities = ""
     if (tls := operator.identity.tls()) is not None:
@@ -57,7 +56,7 @@ def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, 
     return int(number), environ[MASTER_VARIABLE], identity
 
 
-def _location(master: str, operator: OperatorClient) -> str:
+def _location(master: str, operator: JsonClient) -> str:
     """Return a master address that a task on an agent can use without the submitter's identity."""
     where = parse_where(master, identity=operator.identity)
     if isinstance(where, list):
@@ -74,11 +73,14 @@ def _location(master: str, operator: OperatorClient) -> str:
     if operator.identity.uses_tls:
         # Only ZooKeeper knows a standby's HTTP port. If the port is unknown, assume that it equals
         # the leader's port.
-        leader = operator.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info
-        port = leader.address.port
+        port = _own_address(operator)["port"]
         addresses = [getattr(each, "http", None) or Address(each.host, port) for each in addresses]
-        scheme = https.SCHEME
+        scheme = HTTPS
     return scheme + ",".join(map(str, dict.fromkeys(addresses)))
+
+
+def _own_address(operator: JsonClient) -> dict[str, Any]:
+    return dict(operator.execute({"type": "GET_MASTER"})["get_master"]["master_info"]["address"])
 
 
 def _is_loopback(host: str) -> bool:
@@ -88,16 +90,17 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def _advertised(operator: OperatorClient) -> list[Address]:
+def _advertised(operator: JsonClient) -> list[Address]:
     """Return the addresses at which other hosts reach a master that runs on this host."""
-    own = operator.execute(op.Call(type=op.Call.GET_MASTER)).get_master.master_info.address
-    if _is_loopback(own.ip):
+    own = _own_address(operator)
+    if _is_loopback(own.get("ip", "")):
         return []
     port = operator.leader().port
-    return [Address(host, port) for host in (own.hostname, own.ip) if host]
+    return [Address(host, port) for host in (own.get("hostname"), own.get("ip")) if host]
 
 
-def _standbys(master: str, operator: OperatorClient) -> list[Address]:
+def _standbys(master: str, operator: JsonClient) -> list[Address]:
+    import asyncio
     from concurrent.futures import ThreadPoolExecutor
 
     async def find() -> list[Address]:

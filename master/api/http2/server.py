@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from master.api.http2 import frames, limits, status
 from master.api.http2.acceptor import Acceptor, listen
@@ -23,7 +23,10 @@ from mesos_py.errors import MesosPyError
 from mesos_py.model import job_credentials
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
+from mesos_py.transport import json_calls
 from mesos_py.v1 import agent_pb2, scheduler_pb2
+
+_PEEK_BYTES: Final = 4096
 
 
 class LinkRequest(NamedTuple):
@@ -68,6 +71,7 @@ class Http2Server:
         self._calls: set[asyncio.Task[None]] = set()
         self.front_ends: FrontEnds | None = None
         self._divert: Callable[[socket.socket], bool] = lambda _: False
+        self._json_protocol: Callable[[], asyncio.Protocol] | None = None
 
     # --- grpc.aio.Server interface ---------------------------------------------------------------
 
@@ -136,20 +140,45 @@ class Http2Server:
         for acceptor in self._acceptors:
             acceptor.wait_for_data()
 
+    def add_json_calls(self, new_protocol: Callable[[], asyncio.Protocol]) -> None:
+        """Pass the connections that announce JSON calls to `new_protocol`, after any handshake."""
+        self._json_protocol = new_protocol
+        for acceptor in self._acceptors:
+            acceptor.wait_for_data()
+
     async def serve(self, accepted: socket.socket) -> None:
         """Serve a new connection, in a front end or in this process."""
-        if self._divert(accepted) or (self.front_ends and self.front_ends.take(accepted)):
+        if self._divert(accepted):
             return
+        is_json = self._json_protocol is not None and self._announces_json(accepted)
+        if not is_json and self.front_ends and self.front_ends.take(accepted):
+            return
+        factory = self._json_connection if is_json else self._connection
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(self._connection, accepted)
+            await asyncio.get_running_loop().connect_accepted_socket(factory, accepted)
         except OSError:
             accepted.close()  # The client has already disconnected.
 
+    def _announces_json(self, accepted: socket.socket) -> bool:
+        try:
+            first = accepted.recv(_PEEK_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        except OSError:
+            return False
+        if self.guard.tls is None:
+            return first.startswith(b"POST /json/")
+        # A ClientHello lists its application protocols in clear text.
+        return json_calls.PROTOCOL.encode() in first
+
     def _connection(self) -> asyncio.Protocol:
-        connection, tls = Connection(self, self._flusher, self.fair_queue), self.guard.tls
-        if tls is None:
-            return connection
-        return TlsLayer(tls.context("h2"), connection, self._handshakes)
+        return self._secured(Connection(self, self._flusher, self.fair_queue), "h2")
+
+    def _json_connection(self) -> asyncio.Protocol:
+        assert self._json_protocol is not None
+        return self._secured(self._json_protocol(), json_calls.PROTOCOL)
+
+    def _secured(self, inner: asyncio.Protocol, protocol: str) -> asyncio.Protocol:
+        tls = self.guard.tls
+        return inner if tls is None else TlsLayer(tls.context(protocol), inner, self._handshakes)
 
     def report_backlog(self) -> None:
         """Report a TLS handshake backlog, so that the master does not time out waiting peers."""

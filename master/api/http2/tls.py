@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+from collections.abc import Iterable
 from typing import Any, Final, cast
 
 from master.api.http2.connection import peer_of
@@ -226,6 +227,9 @@ class TlsLayer(asyncio.Protocol):
         except ssl.SSLError:
             # The peer has ended or broken the session.
             self._tcp.close()
+
+    def writelines(self, parts: Iterable[bytes | bytearray | memoryview]) -> None:
+        self.write(b"".join(parts))
 
     def close(self) -> None:
         if not self._tcp.is_closing():

@@ -9,16 +9,20 @@ import ipaddress
 import os
 import re
 import ssl
+import time
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
+from mesos_py.transport import json_calls
 
 if TYPE_CHECKING:
     import grpc
     from cryptography import x509
+
+    from mesos_py.security.tls.chains import TrustStore
 
 CA_FIELD: Final = "tls-ca-file"
 CERT_FIELD: Final = "tls-cert-file"
@@ -65,8 +69,6 @@ class Tls:
     """A validated snapshot of `TlsFiles`. Creating it raises InvalidValue."""
 
     def __init__(self, files: TlsFiles) -> None:
-        from mesos_py.security.tls import certificates, chains
-
         if (files.cert is None) != (files.key is None):
             missing, given = (CERT_FIELD, KEY_FIELD) if files.key else (KEY_FIELD, CERT_FIELD)
             raise InvalidValue(missing, "", f"is required with {given}")
@@ -74,25 +76,79 @@ class Tls:
         self.ca = read_pem(CA_FIELD, files.ca) if files.ca else None
         self.cert = read_pem(CERT_FIELD, files.cert) if files.cert else None
         self.key = read_pem(KEY_FIELD, files.key) if files.key else None
-        authorities: list[x509.Certificate] = []
-        self.chain: list[x509.Certificate] = []
-        if self.ca is not None:
-            authorities = certificates.parse_bundle(CA_FIELD, str(files.ca), self.ca)
-        if self.cert is not None:
-            self.chain = certificates.parse_certificates(CERT_FIELD, str(files.cert), self.cert)
-        self.trust = chains.TrustStore(authorities)
-        self.hosts = certificates.hosts_of(self.chain[0]) if self.chain else ()
-        latest = sorted(authorities, key=lambda each: each.not_valid_after_utc)[-1:]
-        path = self.trust.path(self.chain) if self.chain else None
-        if not files.may_be_expired:
-            self._require_current([*latest, *(path or self.chain[:1])])
-        needed = path or [*latest, *self.chain]
-        # The earliest expiry time of the certificate and the CAs in its chain.
-        self.expires_s = chains.expiry_s(needed) if needed else float("inf")
+        # Importing cryptography costs more than a short command does, so ask OpenSSL first.
+        if not self._is_plainly_current():
+            needed = [*self._latest_authority, *(self._path or self.chain[:1])]
+            if not files.may_be_expired:
+                self._require_current(needed)
         # Verifies the server's certificate and host name.
         self.client_context = self._context(ssl.PROTOCOL_TLS_CLIENT)
+        # Masters select the first protocol only on their gRPC port. All other servers speak HTTP.
+        self.client_context.set_alpn_protocols([json_calls.PROTOCOL, "http/1.1"])
         if self.ca is None:
             self.client_context.load_default_certs()
+
+    @functools.cached_property
+    def chain(self) -> list[x509.Certificate]:
+        """The own certificate, followed by its intermediate CAs."""
+        from mesos_py.security.tls.certificates import parse_certificates
+
+        if self.cert is None:
+            return []
+        return parse_certificates(CERT_FIELD, str(self.files.cert), self.cert)
+
+    @functools.cached_property
+    def trust(self) -> TrustStore:
+        from mesos_py.security.tls.chains import TrustStore
+
+        return TrustStore(self._authorities)
+
+    @functools.cached_property
+    def hosts(self) -> tuple[str, ...]:
+        from mesos_py.security.tls.certificates import hosts_of
+
+        return hosts_of(self.chain[0]) if self.chain else ()
+
+    @functools.cached_property
+    def expires_s(self) -> float:
+        """The earliest expiry time of the certificate and the CAs in its chain."""
+        from mesos_py.security.tls.chains import expiry_s
+
+        needed = self._path or [*self._latest_authority, *self.chain]
+        return expiry_s(needed) if needed else float("inf")
+
+    @functools.cached_property
+    def _authorities(self) -> list[x509.Certificate]:
+        from mesos_py.security.tls.certificates import parse_bundle
+
+        return [] if self.ca is None else parse_bundle(CA_FIELD, str(self.files.ca), self.ca)
+
+    @property
+    def _latest_authority(self) -> list[x509.Certificate]:
+        return sorted(self._authorities, key=lambda each: each.not_valid_after_utc)[-1:]
+
+    @functools.cached_property
+    def _path(self) -> list[x509.Certificate] | None:
+        return self.trust.path(self.chain) if self.chain else None
+
+    def _is_plainly_current(self) -> bool:
+        """Return whether OpenSSL can read every certificate and finds all within their dates."""
+        files, found = self.files, []
+        try:
+            if files.cert is not None:
+                # `ssl` has no public function that decodes a certificate which is not a CA.
+                found.append(ssl._ssl._test_decode_cert(files.cert))  # type: ignore[attr-defined]
+            store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            for pem in (self.ca, self.cert):
+                if pem is not None:
+                    store.load_verify_locations(cadata=pem.decode("ascii"))
+            found += store.get_ca_certs()
+            return len(found) == store.cert_store_stats()["x509"] and all(
+                _parse_time(each["notBefore"]) <= time.time() <= _parse_time(each["notAfter"])
+                for each in found
+            )
+        except (OSError, ValueError, AttributeError):
+            return False
 
     def server_context(self, clients: ssl.VerifyMode, protocol: str = "http/1.1") -> ssl.SSLContext:
         """Create a server context that verifies client certificates according to `clients`."""
@@ -165,6 +221,13 @@ class Tls:
 
     def _reject_encrypted_key(self) -> NoReturn:
         raise InvalidValue(KEY_FIELD, str(self.files.key), "is encrypted; remove its passphrase")
+
+
+def _parse_time(text: str) -> float:
+    import email.utils
+
+    # `ssl.cert_time_to_seconds` would import `_strptime`, which takes several milliseconds.
+    return email.utils.parsedate_to_datetime(text).timestamp()
 
 
 def _system_authorities() -> bytes:

@@ -11,6 +11,7 @@ from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
 from mesos_py.security.reloading import Reloadable, is_world_readable
 from mesos_py.security.tls.contexts import CERT_FIELD, KEY_FIELD, Tls, TlsFiles
+from mesos_py.transport import json_calls
 
 if TYPE_CHECKING:
     import grpc
@@ -63,6 +64,8 @@ class ServerTls:
 
         key = self._files.key
         tls = Tls(self._files)
+        # Parse the certificates now, so that a failed reload keeps the previous ones.
+        _ = tls.hosts, tls.trust, tls.expires_s
         if key is not None and is_world_readable(key):
             raise HostNotReady(KEY_FIELD, str(key), "is readable by all users; run chmod o-r on it")
         if self._serves_grpc:
@@ -75,11 +78,12 @@ class ServerTls:
         self._contexts = {
             "http/1.1": tls.server_context(http),
             "h2": tls.server_context(h2, "h2"),
+            json_calls.PROTOCOL: tls.server_context(h2, json_calls.PROTOCOL),
         }
         return tls
 
     def context(self, protocol: str) -> ssl.SSLContext:
-        """Return the context for a new connection; `protocol` is "http/1.1" or "h2"."""
+        """Return the context for a new connection of "http/1.1", "h2" or JSON calls."""
         return self._contexts[protocol]
 
     def allows_plaintext(self, peer_ip: str, local_ip: str) -> bool:

@@ -14,7 +14,7 @@ import click
 
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import gpu_text, output, queue_text
-from mesos_py.cli.options import DURATION, with_master
+from mesos_py.cli.options import DURATION, with_json_client
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.queue_text import local_time, resources
 from mesos_py.cli.summaries import SUMMARIES
@@ -22,7 +22,7 @@ from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
 from mesos_py.security.logins.names import PREFIX
 
 if TYPE_CHECKING:
-    from mesos_py.operator import OperatorClient
+    from mesos_py.json_client import JsonClient
 
 _ROWS_PER_USER: Final = 20
 _INTERVAL_S: Final = 5.0
@@ -53,9 +53,9 @@ _MAX_NAME: Final = 40
     is_flag=True,
     help="Print all work as a JSON object, one per line with --watch.",
 )
-@with_master
+@with_json_client
 def command(
-    client: OperatorClient,
+    client: JsonClient,
     *,
     user: str | None,
     show_all: bool,

@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from mesos_py import errors
 from mesos_py.base.address import Address
 from mesos_py.formats import UnsupportedFormat
-from mesos_py.transport import rpc
+from mesos_py.transport import rpc, wire_errors
 from mesos_py.version import VERSION
 
 pytestmark = pytest.mark.long
@@ -95,7 +95,10 @@ def returned(error: BaseException) -> errors.MesosPyError:
 
 
 def test_error_code_shared_with_a_subclass_decodes_to_the_base_class() -> None:
-    assert rpc._classes_by_code(errors.MesosPyError)[UnsupportedFormat.code] is errors.InvalidValue
+    assert (
+        wire_errors._classes_by_code(errors.MesosPyError)[UnsupportedFormat.code]
+        is errors.InvalidValue
+    )
 
 
 @pytest.mark.parametrize("error", [*SPECIAL, *PLAIN], ids=repr)
