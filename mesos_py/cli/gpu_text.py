@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 
-from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output, queue_text
 from mesos_py.cli.output import Column, Row
 from mesos_py.errors import shortened
@@ -54,6 +53,7 @@ def status(gpu: Row, now_s: float) -> str:
 
 def table(queue: Row) -> list[str]:
     """Return the lines of a table with one row per GPU."""
+    from mesos_py.base.local_hosts import agent_name
 
     def of_holder(text: Callable[[Row], str]) -> Callable[[Row], str]:
         return lambda row: text(row["holder"]) if row["holder"] else ""

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import click
-from click.shell_completion import CompletionItem
 
 from mesos_py.base.address import PASSWORD_WARNING, has_password
 from mesos_py.base.exit_codes import MEANING, Exit, of_error
@@ -30,6 +29,8 @@ from mesos_py.version import VERSION
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
+
+    from click.shell_completion import CompletionItem
 
 GROUP: Final = "mesos_py.cli"
 OWN_DISTRIBUTION: Final = "mesos-py"
@@ -95,6 +96,8 @@ class Commands(click.Group):
             raise click.UsageError(f"no such command {args[0]!r}{hint}", ctx) from None
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        from click.shell_completion import CompletionItem
+
         found = [
             CompletionItem(name, help=SUMMARIES.get(name))
             for name in self.list_commands(ctx)

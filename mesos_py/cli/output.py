@@ -5,7 +5,6 @@ Piped output is never truncated or wrapped, so that `grep` and `awk` see complet
 
 from __future__ import annotations
 
-import csv
 import json
 import os
 import re
@@ -103,6 +102,8 @@ def show_json(rows: Sequence[Row]) -> None:
 
 def show_csv(rows: Sequence[Row], keys: Sequence[str]) -> None:
     """Print rows as CSV, with an apostrophe before text that a spreadsheet would interpret."""
+    import csv
+
     writer = csv.writer(sys.stdout, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
     writer.writerow(keys)
     writer.writerows([_csv_cell(row[key]) for key in keys] for row in rows)

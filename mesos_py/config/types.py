@@ -7,12 +7,14 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from fractions import Fraction
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.errors import InvalidValue
+
+if TYPE_CHECKING:
+    from fractions import Fraction
 
 T = TypeVar("T")
 
@@ -187,6 +189,8 @@ _SIZE = re.compile(
 
 def _read_size(given: str, bare_unit: str) -> tuple[Fraction, str]:
     """Return the exact number of bytes and the unit that was used. Raises ValueError."""
+    from fractions import Fraction
+
     compact = given.strip().upper()
     match = _SIZE.fullmatch(compact)
     if match is None:

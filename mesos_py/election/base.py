@@ -13,8 +13,8 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from mesos_py.base.address import Address
-from mesos_py.base.backoff import ELECTION_TIMEOUT_S as ELECTION_TIMEOUT_S
-from mesos_py.base.backoff import Backoff as Backoff
+from mesos_py.base.backoff import ELECTION_TIMEOUT_S as ELECTION_TIMEOUT_S  # noqa: PLC0414
+from mesos_py.base.backoff import Backoff as Backoff  # noqa: PLC0414
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.v1 import types_pb2
 

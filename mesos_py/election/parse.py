@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address, parse_address
-from mesos_py.election.zookeeper.url import is_zookeeper
 from mesos_py.errors import InvalidValue
 from mesos_py.security.known_masters import KnownMasters
 
@@ -26,8 +25,11 @@ def parse_where(
     `identity` has the certificates for `zk+tls://`, and defaults to the environment's. Raises
     InvalidValue naming `field`, with credentials masked.
     """
-    if is_zookeeper(text):
-        return _parse_zookeeper(text, field, identity)
+    if "://" in text:
+        from mesos_py.election.zookeeper.url import is_zookeeper
+
+        if is_zookeeper(text):
+            return _parse_zookeeper(text, field, identity)
     if not text.strip():
         reason = "must not be empty; expected host:port, h1:p1,h2:p2 or zk://h1:p1,h2:p2/path"
         raise InvalidValue(field, text, reason)

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Self
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, Self
+
+# Masters before 0.5.0 do not mark decisions. This is their wording, with the need's name.
+_OLD_DECISION: Final = r"(?:its next task|the gang) of .*?(?: \(need '(.*?)'\))?: "
 
 
 class Decision(str):
@@ -20,3 +25,14 @@ class Decision(str):
         decision = super().__new__(cls, text)
         decision.need = need
         return decision
+
+
+def with_decisions(findings: Iterable[str], needs: Mapping[int, str]) -> Iterator[str]:
+    """Yield a framework's findings. `needs` has the need of each decision, by position."""
+    for position, finding in enumerate(findings):
+        if position in needs:
+            yield Decision(finding, needs[position])
+        elif not needs and (old := re.match(_OLD_DECISION, finding)):
+            yield Decision(finding, old[1] or "")
+        else:
+            yield finding

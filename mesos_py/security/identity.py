@@ -16,14 +16,12 @@ from mesos_py.security.logins import lookup
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import libprocess
 from mesos_py.security.tls.contexts import Tls, TlsFiles
-from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
     import ssl
 
     from mesos_py.security.logins.store import StoredLogin
 
-log = logs.get("security")
 
 VARIABLE: Final = IDENTITY_VARIABLE
 # Everything that `Identity.from_environment` reads, apart from LIBPROCESS_SSL_*.
@@ -121,7 +119,7 @@ class Identity:
                 files[name] = Path(given)
         use_tls = False
         if files.keys().isdisjoint((CA_FILE, CERT_FILE)):
-            flags = libprocess.tls_flags(environ, lambda why: log.debug("ignored", why=why))
+            flags = libprocess.tls_flags(environ, _log_ignored)
             use_tls = flags is not None
             for name in (CA_FILE, CERT_FILE, KEY_FILE):
                 if given := (flags or {}).get(f"tls-{Path(name).stem}-file"):
@@ -208,6 +206,12 @@ class Identity:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Return the metadata to add to gRPC calls."""
         return () if self._authorization is None else (("authorization", self._authorization),)
+
+
+def _log_ignored(why: str) -> None:
+    from mesos_py.telemetry import logs
+
+    logs.get("security").debug("ignored", why=why)
 
 
 def _files_in(directory: Path) -> dict[str, Path]:

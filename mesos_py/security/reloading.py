@@ -9,9 +9,6 @@ from typing import Generic, TypeVar
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
-from mesos_py.telemetry import logs
-
-log = logs.get("security")
 
 T = TypeVar("T")
 
@@ -34,7 +31,9 @@ class Reloadable(Generic[T]):
         # Pipes, such as <(command), can be read only once.
         if stamps == self._seen or () in stamps:
             return False
-        self._seen = stamps
+        from mesos_py.telemetry import logs
+
+        self._seen, log = stamps, logs.get("security")
         try:
             self.value = self._load()
         except InvalidValue as error:

@@ -102,7 +102,9 @@ class JsonConnection:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self._socket.settimeout(_left_s(end_s))
-            secure = tls.client_context.wrap_socket(self._socket, server_hostname=address.host)
+            secure = tls.client_context.wrap_socket(
+                self._socket, server_hostname=address.host.encode()
+            )
             self._socket = secure
             if secure.selected_alpn_protocol() != json_calls.PROTOCOL:
                 raise http.client.UnknownProtocol(json_calls.PROTOCOL)
@@ -130,17 +132,29 @@ class JsonConnection:
 
 def _connect(address: Address, end_s: float) -> socket.socket:
     """Connect to the first of a host's IP addresses that accepts. Raises OSError or NotServed."""
-    *others, last = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    # A host name is ASCII. Passing it as bytes avoids loading the IDNA codec.
+    *others, last = socket.getaddrinfo(address.host.encode(), address.port, type=socket.SOCK_STREAM)
     for each in others:
         try:
             limit_s = min(_NEXT_ADDRESS_S, _left_s(end_s))
-            return socket.create_connection((str(each[4][0]), address.port), limit_s)
+            return _dial(each[0], each[4], limit_s)
         except TimeoutError:
             # The route may be slow or broken. gRPC tries all addresses in parallel.
             raise NotServed(address) from None
         except OSError:
             continue
-    return socket.create_connection((str(last[4][0]), address.port), _left_s(end_s))
+    return _dial(last[0], last[4], _left_s(end_s))
+
+
+def _dial(family: int, target: tuple[object, ...], timeout_s: float) -> socket.socket:
+    opened = socket.socket(family)
+    try:
+        opened.settimeout(timeout_s)
+        opened.connect(target)
+    except BaseException:
+        opened.close()
+        raise
+    return opened
 
 
 def _left_s(end_s: float) -> float:

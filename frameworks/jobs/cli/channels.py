@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from frameworks.jobs.cli import display, job_file
+from frameworks.jobs.cli import display
 from mesos_py.errors import InvalidValue, Unavailable
 
 
@@ -23,6 +23,7 @@ def command(file: Path, channel: str, to: str) -> None:
 
     FILE is the file for `mesos-py master --notifications`. No master needs to run.
     """
+    from frameworks.jobs.cli import job_file
     from mesos_py.notifications import channels, sending
 
     known = channels.parse_channels(sending.read_checked(file), str(file))

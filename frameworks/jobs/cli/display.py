@@ -9,7 +9,6 @@ from typing import Final
 
 import click
 
-from frameworks.jobs.cli import diffs
 from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.cli import output
@@ -372,5 +371,7 @@ def show_change(change: Json, action: str) -> None:
 
 
 def _show_diff(diff: Sequence[Row]) -> None:
+    from frameworks.jobs.cli import diffs
+
     for line in diffs.lines(diff):
         echo(f"  {line}")

@@ -7,16 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.jobs.cli import (
-    channels,
-    display,
-    executing,
-    job_file,
-    live_usage,
-    toml_output,
-    volumes,
-    waiting,
-)
+from frameworks.jobs.cli import channels, display, executing, live_usage, waiting
 from frameworks.jobs.cli.connection import complete_name, connect
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
@@ -32,6 +23,7 @@ from mesos_py.config.help_sections import SectionedGroup
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
+    from frameworks.jobs.cli import job_file
     from frameworks.jobs.client import JobClient
     from mesos_py.model.work_names import Work
 
@@ -108,6 +100,8 @@ def apply(
     ports = [{ name = "http" }]
     health = { http = "/" }
     """
+    from frameworks.jobs.cli import job_file
+
     if dry_run and session.wait:
         raise InvalidValue("--dry-run", True, "cannot be used with --wait")
     requests = job_file.read_requests(file)
@@ -349,6 +343,8 @@ def export(session: Session, name: str, version: int | None) -> None:
     Examples:
       mesos-py job export web > web.toml
     """
+    from frameworks.jobs.cli import toml_output
+
     query = {} if version is None else {"version": str(version)}
     reply = session.client.request("GET", session.path(name, "export", changes=False), query)
     # TOML is UTF-8 in every locale.
@@ -568,6 +564,8 @@ def list_volumes(session: Session) -> None:
     Examples:
       mesos-py job volumes --json
     """
+    from frameworks.jobs.cli import volumes
+
     session.show(session.client.request("GET", "/volumes"), volumes.show_list)
 
 
@@ -585,4 +583,6 @@ def forget_volume(session: Session, volume_id: str, role: str | None) -> None:
     This drops the record of the volume's agent, and erases no data. A job that declares the volume
     then creates it again, unless a reachable agent has it.
     """
+    from frameworks.jobs.cli import volumes
+
     session.show(session.post("/volumes:forget", id=volume_id, role=role), volumes.show_forgotten)

@@ -6,8 +6,10 @@ with JobClient() as client:
 ```
 """
 
+import importlib
+from typing import TYPE_CHECKING, Any
+
 from frameworks.jobs.client.cluster import Agent, ClusterCalls, Reservation, Role, TimeLimits
-from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
 from frameworks.jobs.client.jobs import JobCalls
 from frameworks.jobs.client.output import OutputCalls
 from frameworks.jobs.client.sessions import SessionCalls
@@ -19,6 +21,9 @@ from frameworks.jobs.client.submission_types import (
     Submission,
     Usage,
 )
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
 
 
 class JobClient(JobCalls, OutputCalls, ClusterCalls, SessionCalls):
@@ -56,3 +61,10 @@ __all__ = [
     "Update",
     "Usage",
 ]
+
+
+def __getattr__(name: str) -> Any:
+    # Creating these dataclasses takes several milliseconds, and no command needs them.
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(importlib.import_module(f"{__name__}.job_types"), name)

@@ -162,7 +162,7 @@ class ClusterCalls(Connection):
                 end_time=each.end.nanoseconds / 1e9,
                 hosts=sorted({place.hostname for place in each.placements} or each.hosts),
             )
-            for status in self._repeat(lambda: self._operator.advance_reservations())
+            for status in self._repeat(lambda: self._operator.advance_reservations())  # noqa: PLW0108
             for each in [status.reservation]
         ]
 
@@ -173,11 +173,6 @@ class ClusterCalls(Connection):
         except InvalidValue:
             return {}  # Release 0.4.0 has no estimates.
         return {e["number"]: e["start_time"] for e in entries if e["number"] and e["start_time"]}
-
-    def _query(self, kind: str, key: str, **arguments: object) -> list[Json]:
-        """Make an operator call, and return the list `key` of its response."""
-        reply = self._repeat(lambda: self._calls.execute({"type": kind, **arguments}))
-        return list(reply.get(kind.lower(), {}).get(key, ()))
 
     def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[Json]]:
         """Return the resources that system jobs hold, by agent ID.

@@ -17,7 +17,6 @@ from mesos_py.model.job_calls import AFTER, LONG_POLL_S, Call, Reply, content_of
 from mesos_py.model.job_credentials import PROBE_PATH, job_token_in
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
-from mesos_py.wait_reasons import findings_of
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import https
@@ -120,9 +119,21 @@ class Connection:
         `framework_id` is one of a job's `framework_ids`. Raises MesosPyError, and does not retry
         during a failover.
         """
+        from mesos_py.model.findings import with_decisions
+
+        call = {"type": "EXPLAIN", "explain": {"framework_id": {"value": framework_id}}}
         with self._within(self._call_limit_s):
-            found = self._operator.explain(framework_id)
-        return findings_of(found)
+            reply = self._calls.execute(call)
+        found: list[str] = []
+        for each in reply.get("explain", {}).get("frameworks", ()):
+            needs = {e.get("finding", 0): e.get("need", "") for e in each.get("decisions", ())}
+            found += with_decisions(each.get("findings", ()), needs)
+        return found
+
+    def _query(self, kind: str, key: str, **arguments: object) -> list[dict[str, Any]]:
+        """Make an operator call, and return the list `key` of its response."""
+        reply = self._repeat(lambda: self._calls.execute({"type": kind, **arguments}))
+        return list(reply.get(kind.lower(), {}).get(key, ()))
 
     @property
     def _operator(self) -> OperatorClient:

@@ -6,13 +6,15 @@ import math
 import time
 from collections.abc import Mapping
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
-from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, job_of
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome
 
 _FIRST_PAUSE_S: Final = 0.05
 _MAX_PAUSE_S: Final = 0.5
@@ -56,17 +58,21 @@ class JobCalls(DefinitionCalls):
             job_file.check_sources(unread, stored)
         post = partial(self._post, "/jobs", if_version=if_version, owner=owner)
         reply = self._send(post, request, dry_run=dry_run)
-        return build(Change, reply | {"action": "dry_run" if dry_run else "apply"})
+        return _change_of(reply, "dry_run" if dry_run else "apply")
 
     def jobs(self) -> list[Job]:
         """List the jobs, sorted by name.
 
         Submissions without tasks may be omitted. Use `submissions` to list all submissions.
         """
+        from frameworks.jobs.client.job_types import job_of
+
         return [job_of(row) for row in self.request("GET", "/jobs")["jobs"]]
 
     def status(self, name: str, *, limit: int = 1000) -> Job:
         """Return a job with up to `limit` of its tasks. Raises NotFound."""
+        from frameworks.jobs.client.job_types import job_of
+
         return job_of(self.request("GET", job_path(name), {"limit": str(limit)}))
 
     def export(self, name: str, *, version: int | None = None) -> Json:
@@ -76,6 +82,8 @@ class JobCalls(DefinitionCalls):
 
     def endpoints(self, name: str | None = None, *, port: str | None = None) -> list[Endpoint]:
         """List the addresses of ready instances, optionally for one job or port name."""
+        from frameworks.jobs.client.job_types import Endpoint
+
         query = {key: value for key, value in (("job", name), ("port", port)) if value is not None}
         return [build(Endpoint, e) for e in self.request("GET", "/endpoints", query)["endpoints"]]
 
@@ -132,7 +140,7 @@ class JobCalls(DefinitionCalls):
 
     def delete(self, name: str) -> Change:
         """Stop a job, and remove its versions and secrets."""
-        return build(Change, self.request("DELETE", job_path(name)) | {"action": "delete"})
+        return _change_of(self.request("DELETE", job_path(name)), "delete")
 
     def wait_for(self, change: Change | str, *, timeout_s: float | None = None) -> Outcome:
         """Wait for a change to finish. Given a job's name, wait for its latest update or run.
@@ -141,6 +149,7 @@ class JobCalls(DefinitionCalls):
         the job.
         """
         from frameworks.jobs.cli import waiting
+        from frameworks.jobs.client.job_types import Outcome, job_of
 
         until = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
         endings: dict[str, waiting.Goal] = {"stop": waiting.stopped, "delete": waiting.deleted}
@@ -174,9 +183,15 @@ class JobCalls(DefinitionCalls):
         return Outcome(goal in endings.values(), "deleted", None)
 
     def _change(self, name: str, action: str, **body: object) -> Change:
-        return build(Change, self._post(job_path(name, action), **body) | {"action": action})
+        return _change_of(self._post(job_path(name, action), **body), action)
 
     def _post(self, path: str, **body: object) -> Json:
         # Omit unset options, because an older master rejects unknown keys even if they are null.
         given = {key: value for key, value in body.items() if value is not None}
         return dict(self.request("POST", path, body=given))
+
+
+def _change_of(reply: Json, action: str) -> Change:
+    from frameworks.jobs.client.job_types import Change
+
+    return build(Change, reply | {"action": action})

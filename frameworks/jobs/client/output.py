@@ -3,28 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
-from typing import TYPE_CHECKING, Any
 
 from frameworks.jobs.client.submission_types import Usage
 from frameworks.jobs.client.submissions import SubmissionCalls
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.errors import Conflict, NotFound
 
-if TYPE_CHECKING:
-    from mesos_py.v1.types_pb2 import TotalUsage
 
-
-def _combined(totals: Sequence[TotalUsage]) -> Usage:
+def _combined(totals: Sequence[Json]) -> Usage:
     from mesos_py.base.consumption import utilization
 
-    busy_s = sum(each.gpu_busy_seconds for each in totals)
+    busy_s = sum(each.get("gpu_busy_seconds", 0) for each in totals)
     return Usage(
-        max(each.peak_memory_bytes for each in totals) or None,
-        sum(each.user_seconds + each.system_seconds for each in totals),
-        sum(each.system_seconds for each in totals),
-        utilization(busy_s, sum(each.gpu_measured_seconds for each in totals)),
-        max(each.peak_gpu_memory_bytes for each in totals) or None,
+        max(each.get("peak_memory_bytes", 0) for each in totals) or None,
+        sum(each.get("user_seconds", 0) + each.get("system_seconds", 0) for each in totals),
+        sum(each.get("system_seconds", 0) for each in totals),
+        utilization(busy_s, sum(each.get("gpu_measured_seconds", 0) for each in totals)),
+        max(each.get("peak_gpu_memory_bytes", 0) for each in totals) or None,
     )
 
 
@@ -52,16 +47,14 @@ class OutputCalls(SubmissionCalls):
         tasks = [task for each in groups.values() for task in each]
         agents = {task["agent_id"] for task in tasks}
         only = agents.pop() if len(agents) == 1 else None
-
-        def fetch(framework_id: str) -> Any:
-            return self._operator.usage(framework_id, only)
-
+        where = {} if only is None else {"agent_id": {"value": only}}
         measured = {
-            container.executor_id.value: container.total_usage
+            container["executor_id"]["value"]: container["total_usage"]
             for framework_id in {task["framework_id"] for task in tasks}
-            for agent in self._repeat(partial(fetch, framework_id)).agents
-            for container in agent.containers
-            if container.HasField("total_usage")
+            for wanted in [where | {"framework_id": {"value": framework_id}}]
+            for agent in self._query("GET_USAGE", "agents", get_usage=wanted)
+            for container in agent.get("containers", ())
+            if {"executor_id", "total_usage"} <= container.keys()
         }
         return {
             key: _combined([measured[each["task_id"]] for each in group])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import shutil
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -113,6 +112,8 @@ def command(
 
 
 def _print(lines: list[str], watch: bool) -> None:
+    import shutil
+
     if watch and output.on_terminal():
         width, height = shutil.get_terminal_size()
         if len(lines) > (room := max(3, height - 2)):

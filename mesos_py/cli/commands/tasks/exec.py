@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import signal
@@ -149,6 +148,8 @@ def run_session(
     terminal: bool = False,
 ) -> int:
     """Run a command in a task, and return the exit code. Raises MesosPyError."""
+    import asyncio
+
     from mesos_py.cli.commands.tasks.exec_session import Asked
     from mesos_py.v1.types_pb2 import ContainerID
 
@@ -287,6 +288,8 @@ async def _run(
 @contextlib.contextmanager
 def _forward_resizes(given: Input, wanted: bool) -> Iterator[None]:
     """Forward local window size changes (SIGWINCH) to the command's terminal."""
+    import asyncio
+
     if not wanted:
         yield
         return
