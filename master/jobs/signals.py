@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from master.core.state.cluster import Cluster
 from master.core.tasks import kills
 from mesos_py.errors import Conflict, MesosPyError, Unavailable
+from mesos_py.model.job_calls import error_content
 from mesos_py.model.job_requests import PREFIX, content_of, error_response, json_response
 from mesos_py.model.task_states import is_terminal
 from mesos_py.v1.jobs_pb2 import Request, Response
@@ -17,13 +18,23 @@ _MAX_NAMED_TASKS: Final = 20
 def is_granted(request: Request, response: Response) -> bool:
     """Return whether the job scheduler has approved a request to signal a job's tasks."""
     path = request.path
-    is_signal = path.startswith(f"{PREFIX}/submissions/") and path.endswith(":signal")
+    is_signal = path.startswith(f"{PREFIX}/submissions") and path.endswith(":signal")
     return is_signal and response.status == 200
 
 
 def send(c: Cluster, response: Response) -> Response:
     """Signal the tasks that the scheduler's reply lists, and return the reply for the client."""
     reply = content_of(response)
+    if "results" in reply:
+        results = (each if "error" in each else _send_all(c, each) for each in reply["results"])
+        listed = [e if isinstance(e, dict) else {"error": error_content(e)} for e in results]
+        return json_response({"results": listed})
+    result = _send_all(c, reply)
+    return json_response(result) if isinstance(result, dict) else error_response(result)
+
+
+def _send_all(c: Cluster, reply: dict[str, Any]) -> dict[str, Any] | MesosPyError:
+    """Signal the tasks of one submission, and return the result for the client."""
     sent, errors = 0, []
     for framework_id, task_id in reply.pop("tasks", ()):
         try:
@@ -31,8 +42,8 @@ def send(c: Cluster, response: Response) -> Response:
         except MesosPyError as error:
             errors.append(error)
     if errors:
-        return error_response(_failure(reply["signal"], sent, errors))
-    return json_response(reply | {"count": min(reply["count"], sent)})
+        return _failure(reply["signal"], sent, errors)
+    return reply | {"count": min(reply["count"], sent)}
 
 
 def _send_one(c: Cluster, framework_id: str, task_id: str, name: str) -> bool:

@@ -12,6 +12,8 @@ PREFIX: Final = "/jobs/v1"
 # The label that holds the name of the task's job.
 JOB_LABEL: Final = "mesos_py.job"
 MAX_BODY_BYTES: Final = 1024 * 1024
+# The most submissions that one request can cancel or signal.
+MAX_BATCH: Final = 1000
 # The query parameter that makes a request a long poll.
 AFTER: Final = "after"
 LONG_POLL_S: Final = 30.0
@@ -61,16 +63,41 @@ def content_of(response: Reply) -> Any:
     content = json.loads(response.body)
     if response.status < 400:
         return content
+    raise error_of(content)
+
+
+def error_content(error: errors.MesosPyError) -> dict[str, object]:
+    """Encode an error as a JSON object."""
+    content: dict[str, object] = {"code": error.code, "message": error.message}
+    for name in _arguments(type(error)):
+        content[name] = getattr(error, name)
+    if isinstance(error, errors.InvalidValue):
+        content["value"] = _plain(error.value)
+    return content
+
+
+def error_of(content: Mapping[str, Any]) -> errors.MesosPyError:
+    """Rebuild an error from the result of `error_content`."""
     kind = _CLASSES.get(content["code"], errors.MesosPyError)
-    error = kind(*(content[name] for name in error_arguments(kind) or ("message",)))
+    error = kind(*(content[name] for name in _arguments(kind) or ("message",)))
     # Use the server's message unchanged. The exception's constructor could format it differently,
     # by quoting a value that the server converted to a string.
     error.message, error.args = content["message"], (content["message"],)
-    raise error
+    return error
 
 
-def error_arguments(kind: type[errors.MesosPyError]) -> tuple[str, ...]:
+def _arguments(kind: type[errors.MesosPyError]) -> tuple[str, ...]:
     """Return the constructor arguments that a reply holds for an error class."""
     if issubclass(kind, errors.InvalidValue):
         return "field", "value", "reason"
     return ("kind", "name", "reason") if issubclass(kind, errors.NotFound) else ()
+
+
+def _plain(value: object) -> object:
+    """Return `value` if it has a short JSON encoding, or else an abbreviated string form."""
+    try:
+        if len(json.dumps(value, allow_nan=False)) <= 200:
+            return value
+    except (TypeError, ValueError):
+        pass
+    return errors.shortened(value, 200)

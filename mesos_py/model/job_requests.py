@@ -38,24 +38,9 @@ def json_response(content: object, status: int = 200) -> Response:
 
 def error_response(error: errors.MesosPyError) -> Response:
     """Encode an error so that `content_of` raises it again."""
-    content: dict[str, object] = {"code": error.code, "message": error.message}
-    for name in job_calls.error_arguments(type(error)):
-        content[name] = getattr(error, name)
-    if isinstance(error, errors.InvalidValue):
-        content["value"] = _plain(error.value)
-    return json_response(content, status_of(error))
+    return json_response(job_calls.error_content(error), status_of(error))
 
 
 def content_of(response: Response) -> Any:
     """Decode a reply, or raise the MesosPyError that it holds."""
     return job_calls.content_of(job_calls.Reply(response.status, response.body))
-
-
-def _plain(value: object) -> object:
-    """Return `value` if it has a short JSON encoding, or else an abbreviated string form."""
-    try:
-        if len(json.dumps(value, allow_nan=False)) <= 200:
-            return value
-    except (TypeError, ValueError):
-        pass
-    return errors.shortened(value, 200)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import operator
 import sys
@@ -16,8 +17,17 @@ from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, reque
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
 from frameworks.jobs.protocol import FieldWarning, Json
 from mesos_py.config import fields
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
-from mesos_py.model.job_calls import AFTER, LONG_POLL_S
+from mesos_py.errors import (
+    Conflict,
+    Forbidden,
+    InvalidValue,
+    MesosPyError,
+    NotFound,
+    TooLarge,
+    Unavailable,
+    UnsupportedProtocol,
+)
+from mesos_py.model.job_calls import AFTER, LONG_POLL_S, MAX_BATCH, error_of
 
 # A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
 Indices: TypeAlias = Iterable[int] | int | str | None
@@ -250,6 +260,15 @@ class SubmissionCalls(DefinitionCalls):
         """Cancel a submission or some of its indices. Return the number of indices cancelled."""
         return self._act(number, "cancel", indices, grace=grace_s)
 
+    def cancel_many(
+        self, targets: Mapping[int, Indices], *, grace_s: float | None = None
+    ) -> dict[int, int | MesosPyError]:
+        """Cancel indices of several submissions in order, with one request per 1,000 submissions.
+
+        Return, by submission number, the count of cancelled indices or the master's refusal.
+        """
+        return self._act_on_many(targets, "cancel", grace=grace_s)
+
     def requeue(self, number: int, indices: Indices = None, *, failed: bool = False) -> int:
         """Run indices again, and return their count. `failed` selects only unsuccessful indices."""
         return self._act(number, "requeue", indices, failed=failed)
@@ -314,6 +333,12 @@ class SubmissionCalls(DefinitionCalls):
         """Send a signal to a submission's running tasks. Return the number of indices affected."""
         return self._act(number, "signal", indices, signal=signal)
 
+    def signal_many(
+        self, targets: Mapping[int, Indices], signal: str | int
+    ) -> dict[int, int | MesosPyError]:
+        """Signal indices of several submissions. The result is like that of `cancel_many`."""
+        return self._act_on_many(targets, "signal", signal=signal)
+
     def note(
         self,
         number: int,
@@ -338,6 +363,31 @@ class SubmissionCalls(DefinitionCalls):
             body["indices"] = text
         body = {key: value for key, value in body.items() if value is not None}
         return int(self._call("POST", f"/{number}:{action}", body=body)["count"])
+
+    def _act_on_many(
+        self, targets: Mapping[int, Indices], action: str, **body: object
+    ) -> dict[int, int | MesosPyError]:
+        texts = {
+            number: None if e is None else str(e) if isinstance(e, int | str) else _ranges(e) or ()
+            for number, e in targets.items()
+        }
+        listed = [number for number, text in texts.items() if text != ()]
+        found: dict[int, int | MesosPyError] = {}
+        # A master of release 0.4.0 lacks the route for several submissions.
+        with contextlib.suppress(UnsupportedProtocol, TooLarge):
+            for start in range(0, len(listed) if len(listed) > 1 else 0, MAX_BATCH):
+                numbers = listed[start : start + MAX_BATCH]
+                entries = [{"number": each, "indices": texts[each]} for each in numbers]
+                reply = self._call("POST", f":{action}", body=body | {"submissions": entries})
+                for number, each in zip(numbers, reply["results"], strict=True):
+                    found[number] = error_of(each["error"]) if "error" in each else each["count"]
+        for number, text in texts.items():
+            if number not in found or isinstance(found[number], Unavailable):
+                try:
+                    found[number] = self._act(number, action, text, **body)
+                except (Conflict, Forbidden, InvalidValue, NotFound) as error:
+                    found[number] = error
+        return found
 
     def _call(
         self, method: str, path: str, query: Mapping[str, str] | None = None, body: object = None

@@ -45,15 +45,18 @@ def run(options: Options, operands: list[str]) -> int:
             chosen.setdefault(job.submission.number, []).append(job.record.index)
         # Go from newest to oldest, so that cancelling an older job does not let a queued or
         # dependent job start before its own cancellation.
-        for number in reversed(chosen):
-            indices = ranges.ids_text(chosen[number])
-            try:
-                if carrier is None:
-                    client.cancel(number, indices, grace_s=0 if "signal" in options else None)
-                elif not client.signal(number, carrier, indices) and ids and "quiet" not in options:
-                    errors.append(f"{number}: Job is not running")
-            except (Forbidden, NotFound) as error:
-                errors.append(f"{number}: Access/permission denied ({error})")
+        targets = {number: ranges.ids_text(chosen[number]) for number in reversed(chosen)}
+        if carrier is None:
+            results = client.cancel_many(targets, grace_s=0 if "signal" in options else None)
+        else:
+            results = client.signal_many(targets, carrier)
+    for number, result in results.items():
+        if isinstance(result, Forbidden | NotFound):
+            errors.append(f"{number}: Access/permission denied ({result})")
+        elif isinstance(result, Exception):
+            errors.append(f"{number}: {result}")
+        elif carrier is not None and not result and ids and "quiet" not in options:
+            errors.append(f"{number}: Job is not running")
     if "quiet" not in options:
         unknown = (each for each in ids or () if not job_ids.resolve(each, listing.submissions))
         errors += [f"{each.text}: Invalid job id specified" for each in unknown]

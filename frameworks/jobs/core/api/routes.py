@@ -69,7 +69,7 @@ def handle(
     """
     s = scheduler.state
     scheduler.read_clock()
-    if scope is not None or f"{path}/".startswith("/submissions/"):
+    if scope is not None or f"{path}/".startswith(("/submissions/", "/submissions:")):
         return submissions.handle(scheduler, caller, method, path, query, body, scope)
     if (method, path) == ("GET", "/endpoints"):
         return _endpoints(s, caller, query_of(query, "job", "port", "after", "format"))

@@ -34,6 +34,9 @@ def handle(
     if is_action:
         query_of(query)
         return actions.handle(s, caller, number, action, body)
+    if method == "POST" and path in ("/submissions:cancel", "/submissions:signal"):
+        query_of(query)
+        return actions.handle_many(s, caller, action, body)
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)

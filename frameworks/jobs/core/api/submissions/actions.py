@@ -19,7 +19,8 @@ from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions import cancelling, holds, reruns
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.config import fields
-from mesos_py.errors import Conflict, InvalidValue, NotFound, shortened
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, shortened
+from mesos_py.model.job_calls import MAX_BATCH, error_content
 from mesos_py.model.stopping import signal_name
 from mesos_py.resources import ranges
 from mesos_py.security.authorization.actions import Action
@@ -64,6 +65,29 @@ def handle(s: State, caller: Caller, number: str, action: str, given: object) ->
             changes.remember(s, job, request_id, [job.current.number, RUN, reply["count"]])
         changes.finish(s, caller, job, action, changes.Outcome())
     return reply
+
+
+def handle_many(s: State, caller: Caller, action: str, given: object) -> Json:
+    """Apply an action to several submissions in order. Each gets its own result or error."""
+    body = body_of(given, "submissions", *ALL[action][1])
+    listed = fields.array("submissions", body.pop("submissions", None))
+    if len(listed) > MAX_BATCH:
+        raise InvalidValue("submissions", len(listed), f"must have at most {MAX_BATCH} entries")
+    targets: dict[int, object] = {}
+    for each in listed:
+        target = fields.table("submissions", each, ("number", "indices"))
+        number = fields.integer("number", target.get("number"), 1, queries.MAX_NUMBER)
+        if number in targets:
+            # The second entry would look like a retry of the first.
+            raise InvalidValue("number", number, "is given more than once")
+        targets[number] = target.get("indices")
+    results = []
+    for number, indices in targets.items():
+        try:
+            results.append(handle(s, caller, str(number), action, body | {"indices": indices}))
+        except MesosPyError as error:
+            results.append({"error": error_content(error)})
+    return {"results": results}
 
 
 def _find(s: State, caller: Caller, number: str) -> Submission:
