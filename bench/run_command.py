@@ -1,4 +1,4 @@
-"""Measure the run time of `mesos-py` commands, from process start to exit.
+"""Measure the cost of `mesos-py` commands, from process start to exit.
 
 `run` is the `commands` benchmark. `measure` and `add_to` are part of the throughput benchmark.
 """
@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import os
 import re
+import resource
+import shlex
 import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -25,14 +28,24 @@ MAX_MEMORY_MB: Final = 200
 MAX_GROWTH: Final = 1.25
 _SAMPLE_S: Final = 0.02
 
-# The target for a command's time, relative to release 0.3.0.
-MAX_RATIO: Final = 0.5
-ROUNDS: Final = 20
-_COMMANDS: Final = ("tasks", "run true")
-_FLOOR: Final = "Python with click, grpcio and protobuf"
-_FLOOR_CODE: Final = (
-    "import gc, os; gc.disable(); import click, grpc, google.protobuf.duration_pb2; os._exit(0)"
-)
+# The target for the CPU time of the _DAILY commands, relative to the floor.
+MAX_RATIO: Final = 1.6
+ROUNDS: Final = 7
+_DAILY: Final = ("squeue", "sbatch", "job status", "queue")
+# Job 1 runs throughout. The other jobs wait for it, so that no task competes with the commands.
+_COMMANDS: Final = {
+    "sbatch": "sbatch --mem 32 --dependency afterok:1 --wrap true",
+    "run --detach": "mesos-py run --detach --after 1 true",
+    "squeue": "squeue",
+    "job status": "mesos-py job status 1",
+    "queue": "mesos-py queue",
+    "scancel": "scancel --state PENDING",
+    "tasks": "mesos-py tasks",
+    "run true": "mesos-py run true",
+}
+_FLOOR: Final = "python -c 'import ssl, json, http.client'"
+_OWN: Final = "this version"
+_KINDS: Final = ("plain", "secure")
 
 
 @dataclass(frozen=True)
@@ -96,77 +109,103 @@ def add_to(result: Result, rounds: list[Round]) -> None:
 
 
 def run(quick: bool, others: Sequence[Path] = ()) -> Result:
-    """Time single commands, and compare them with the `mesos-py` programs in `others`."""
+    """Compare the CPU time of commands with the floor and the `mesos-py` programs in `others`."""
     own = Path(sys.executable).with_name("mesos-py")
-    programs = {"this version": own} | {str(each): each for each in others}
-    rounds = 2 if quick else ROUNDS
+    programs = {_OWN: own} | {str(each): each.absolute() for each in others}
+    rounds = 1 if quick else ROUNDS
     with processes() as running:
-        cases = {_FLOOR: ([sys.executable, "-c", _FLOOR_CODE], "")}
-        for number, (name, program) in enumerate(programs.items()):
-            master = _start_cluster(running, program, number)
-            cases |= {f"{c}: {name}": ([str(program), *c.split()], master) for c in _COMMANDS}
-        # Discard the first round, which includes compiling .pyc files and waiting for the agents.
-        times = [
-            {title: _time_ms(*case, running.directory) for title, case in cases.items()}
-            for _ in range(1 + rounds)
-        ][1:]
-    rows = [
-        Row(title, Spread.of([each[title] for each in times]), "ms", title == _FLOOR, digits=0)
-        for title in sorted(cases, reverse=True)
-    ]
-    ratios = [
-        Row(
-            f"{command}: this version / {other}",
-            Spread.of([t[f"{command}: this version"] / t[f"{command}: {other}"] for t in times]),
-            "",
-            digits=2,
-        )
-        for other in others
-        for command in _COMMANDS
-    ]
+        clusters = {
+            (kind, name): _Cluster(running, program, kind, number)
+            for kind in _KINDS
+            for number, (name, program) in enumerate(programs.items())
+        }
+        # Discard the first round, which includes compiling .pyc files.
+        times = [_measure_round(clusters) for _ in range(1 + rounds)][1:]
+    floors = [each[_FLOOR] for one in times for each in one.values()]
+    rows, daily = [Row(_FLOOR, Spread.of(floors), "ms", floor=True, digits=0)], []
+    for (kind, command), measured in times[0].items():
+        samples, title = [each[kind, command] for each in times], f"{command}, {kind}"
+        rows.append(Row(title, Spread.of([each[_OWN] for each in samples]), "ms", digits=0))
+        for name in (each for each in measured if each != _OWN):
+            ratio = Spread.of([each[_OWN] / each[name] for each in samples])
+            rows.append(
+                Row(f"{title} / {'floor' if name == _FLOOR else name}", ratio, "", digits=2)
+            )
+            if name == _FLOOR and command in _DAILY:
+                daily.append(ratio.median)
     pythons = {name: str(each.with_name("python").resolve()) for name, each in programs.items()}
     is_comparable = len(set(pythons.values())) == 1
     return Result(
         "commands",
-        "Commands on an idle cluster with one agent, from start to exit",
-        rows + ratios,
-        aim=f"at most {MAX_RATIO} of the time of release 0.3.0",
-        reached=", ".join(f"{row.value.median:.2f}" for row in ratios)
-        or "unknown without --master",
-        met=is_comparable and bool(ratios) and all(r.value.median <= MAX_RATIO for r in ratios),
+        "CPU time of commands on a cluster with one agent, from start to exit",
+        rows,
+        aim=f"{', '.join(_DAILY)}: at most {MAX_RATIO} times the floor",
+        reached=f"{min(daily):.2f} to {max(daily):.2f} times",
+        met=max(daily) <= MAX_RATIO,
         parameters={"rounds": rounds, "pythons": pythons},
         notes=[] if is_comparable else ["Not comparable: the builds of Python differ."],
     )
 
 
-def _start_cluster(running: Processes, program: Path, number: int) -> str:
-    """Start the master and one agent of an installation, and return the master's address."""
-    running.command = [str(program)]
-    _, master = running.daemon(f"master-{number}")
-    running.daemon(f"agent-{number}", "--master", master, "--resources", "cpus:2;mem:1024")
-    return master
+def _measure_round(
+    clusters: dict[tuple[str, str], _Cluster],
+) -> dict[tuple[str, str], dict[str, float]]:
+    """Return the CPU times of the installations and of the floor, by cluster kind and command."""
+    found: dict[tuple[str, str], dict[str, float]] = defaultdict(dict)
+    for command, line in _COMMANDS.items():
+        for (kind, name), cluster in clusters.items():
+            if name == _OWN:
+                # The speed of a shared host drifts, so each command gets its own floor.
+                found[kind, command][_FLOOR] = cluster.cpu_ms(_FLOOR)
+            if command != "queue" or cluster.has_queue:
+                found[kind, command][name] = cluster.cpu_ms(line)
+    return found
 
 
-def _time_ms(argv: list[str], master: str, directory: Path) -> float:
-    # Give all installations a new bytecode cache, so that the comparison is fair. pip precompiles
-    # bytecode, but a checkout may have none.
-    env = os.environ | {
-        "MESOS_PY_MASTER": master,
-        "PYTHONDONTWRITEBYTECODE": "",
-        "PYTHONPYCACHEPREFIX": str(directory / "bytecode"),
-        "PYTHONPATH": "",
-    }
-    start_s = time.perf_counter()
-    ended = subprocess.run(
-        argv,
-        cwd=directory,
-        env=env,
-        input="",
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
-    if ended.returncode:
-        raise BenchFailed(f"{' '.join(argv)} exited with {ended.returncode}: {ended.stderr}")
-    return 1000 * (time.perf_counter() - start_s)
+class _Cluster:
+    """The master, the agent and the commands of one installation."""
+
+    def __init__(self, running: Processes, program: Path, kind: str, number: int) -> None:
+        name = f"{kind}-{number}"
+        self._directory = home = running.directory / name
+        home.mkdir()
+        # Give all installations a new bytecode cache, so that the comparison is fair. pip
+        # precompiles bytecode, but a checkout may have none.
+        self._env = {k: v for k, v in os.environ.items() if not k.startswith("MESOS_PY_")} | {
+            "PATH": f"{home}/bin:{program.parent}:{os.defpath}",
+            "PYTHONDONTWRITEBYTECODE": "",
+            "PYTHONPYCACHEPREFIX": str(running.directory / "bytecode"),
+            "PYTHONPATH": "",
+        }
+        argv = [str(program), "local", "--agents", "1", "--work-dir", str(home / "work")]
+        argv += ["--resources", "cpus:2;mem:8192", *["--secure"] * (kind == "secure")]
+        report = 'echo "$MESOS_PY_MASTER $MESOS_PY_IDENTITY" >"$0"; exec sleep infinity'
+        process = running.start(name, [*argv, "--", "sh", "-c", report, str(home / "ready")])
+        master, _, identity = running.wait_for(home / "ready", process, name).partition(" ")
+        self._env |= {"MESOS_PY_MASTER": master, "MESOS_PY_IDENTITY": identity}
+        self._run("mesos-py slurm install bin")
+        self._run("sbatch --mem 32 --wrap 'exec sleep infinity'")
+        # Release 0.4.0 lacks this command.
+        self.has_queue = "\n  queue " in self._run("mesos-py --help")
+
+    def cpu_ms(self, line: str) -> float:
+        """Run a command, and return its user and system time."""
+        before = resource.getrusage(resource.RUSAGE_CHILDREN)
+        self._run(line)
+        after = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return 1000 * (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
+
+    def _run(self, line: str) -> str:
+        ended = subprocess.run(
+            shlex.split(line),
+            cwd=self._directory,
+            env=self._env,
+            input="",
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
+        if ended.returncode:
+            raise BenchFailed(f"{line} exited with {ended.returncode}: {ended.stderr}")
+        return ended.stdout
