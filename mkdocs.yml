@@ -271,3 +271,4 @@ nav:
           - internals/decisions/0015-jobs.md
           - internals/decisions/0016-images.md
           - internals/decisions/0017-front-ends.md
+          - internals/decisions/0018-json-calls.md

@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 import click
-from click.shell_completion import CompletionItem
 
 from mesos_py.cli.options import MASTER_VARIABLE, open_master
 
 if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
     from mesos_py.operator import OperatorClient
 
 WAIT_S: Final = 0.5
@@ -24,6 +25,8 @@ Ask = Callable[["OperatorClient"], Iterable[Word]]
 
 
 def _complete(ctx: click.Context, incomplete: str, ask: Ask) -> list[CompletionItem]:
+    from click.shell_completion import CompletionItem
+
     master = ctx.params.get("master") or os.environ.get(MASTER_VARIABLE)
     try:
         with open_master(master, WAIT_S) as client:

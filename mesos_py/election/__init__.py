@@ -1,9 +1,9 @@
 """Leader election and detection."""
 
-import importlib
 from typing import TYPE_CHECKING, Any
 
 from mesos_py.base.address import Address
+from mesos_py.base.lazy_exports import find_export
 
 if TYPE_CHECKING:
     from mesos_py.election.base import (
@@ -37,7 +37,4 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     # Import lazily, because the blocking clients in this package need neither asyncio nor protobuf.
-    for part in ("base", "parse", "standalone") if name in __all__ else ():
-        if hasattr(module := importlib.import_module(f"{__name__}.{part}"), name):
-            return getattr(module, name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return find_export(__name__, name, "base", "parse", "standalone")

@@ -1,7 +1,8 @@
 """The scheduler API: callback interface, driver and asyncio client."""
 
-import importlib
 from typing import TYPE_CHECKING, Any
+
+from mesos_py.base.lazy_exports import find_export
 
 if TYPE_CHECKING:
     from mesos_py.scheduler.aio import SchedulerClient
@@ -15,7 +16,4 @@ __all__ = ["Disconnected", "Scheduler", "SchedulerCalls", "SchedulerClient", "Sc
 
 def __getattr__(name: str) -> Any:
     # Import lazily, so that this package's pure modules do not load gRPC and asyncio.
-    for part in ("session", "calls", "aio", "driver") if name in __all__ else ():
-        if hasattr(module := importlib.import_module(f"{__name__}.{part}"), name):
-            return getattr(module, name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return find_export(__name__, name, "session", "calls", "aio", "driver")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import getpass
 import os
 import random
 import socket
@@ -13,6 +12,7 @@ from types import TracebackType
 from typing import Final
 
 from mesos_py.base.clock import Clock, SystemClock
+from mesos_py.base.users import default_user
 from mesos_py.election import Detector
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.scheduler import transports, validation
@@ -333,14 +333,6 @@ def _session(
         standby=standby,
     )
     return SharedSession(session, user, hostname, defaults.role)
-
-
-def default_user() -> str:
-    """Return the current user's name, or "nobody" if it cannot be determined."""
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError, ImportError):
-        return "nobody"
 
 
 __all__ = ["Acknowledgements", "Disconnected", "Event", "SchedulerClient", "default_user"]

@@ -6,7 +6,6 @@ The values come from `defaults.json` in the client's identity directory. They gr
 from __future__ import annotations
 
 import contextlib
-import getpass
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -126,4 +125,6 @@ def default_role() -> str:
 
 def default_user() -> str:
     """Return the default user of MESOS_PY_IDENTITY, or else the current user."""
+    import getpass
+
     return Defaults.from_environment().user or getpass.getuser()

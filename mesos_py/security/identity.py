@@ -6,7 +6,7 @@ import copy
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
@@ -119,7 +119,7 @@ class Identity:
                 files[name] = Path(given)
         use_tls = False
         if files.keys().isdisjoint((CA_FILE, CERT_FILE)):
-            flags = libprocess.tls_flags(environ, _log_ignored)
+            flags = libprocess.tls_flags(environ, lambda why: _logger().debug("ignored", why=why))
             use_tls = flags is not None
             for name in (CA_FILE, CERT_FILE, KEY_FILE):
                 if given := (flags or {}).get(f"tls-{Path(name).stem}-file"):
@@ -208,10 +208,17 @@ class Identity:
         return () if self._authorization is None else (("authorization", self._authorization),)
 
 
-def _log_ignored(why: str) -> None:
+def _logger() -> Any:
+    # Import lazily, because short commands log nothing.
     from mesos_py.telemetry import logs
 
-    logs.get("security").debug("ignored", why=why)
+    return logs.get("security")
+
+
+def __getattr__(name: str) -> Any:
+    if name == "log":
+        return _logger()
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def _files_in(directory: Path) -> dict[str, Path]:

@@ -1,6 +1,6 @@
 """The wire format of JSON calls on the master's gRPC port.
 
-See docs/internals/decisions/@ADR@.
+See docs/internals/decisions/0018-json-calls.md.
 """
 
 from __future__ import annotations

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
+import os
 import select
 import socket
+import threading
 import time
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address
-from mesos_py.errors import InternalError, MasterUnreachable
+from mesos_py.errors import InternalError, InvalidValue, MasterUnreachable
 from mesos_py.transport import json_calls
 from mesos_py.transport.wire_errors import decode_error
 
@@ -41,6 +44,7 @@ class JsonConnection:
         # The master and the certificates of the last call that got a reply.
         self._served: tuple[Address, Tls | None] | None = None
         self._used_s = 0.0
+        self._pid, self._busy = os.getpid(), threading.Lock()
 
     def close(self) -> None:
         """Close the connection. The next call opens a new one."""
@@ -58,6 +62,18 @@ class JsonConnection:
 
         Raises NotServed, MasterUnreachable, or the MesosPyError that the master reports.
         """
+        if self._pid != os.getpid() or not self._busy.acquire(blocking=False):
+            # A forked child, a thread or a signal handler must not read another caller's reply.
+            with contextlib.closing(JsonConnection(self._identity)) as own:
+                return own.post(address, path, content, timeout_s)
+        try:
+            return self._post(address, path, content, timeout_s)
+        finally:
+            self._busy.release()
+
+    def _post(
+        self, address: Address, path: str, content: object, timeout_s: float
+    ) -> tuple[int, str, bytes]:
         tls, peer = self._identity.tls(), str(address)
         end_s = time.monotonic() + timeout_s
         is_reused = self._served == (address, tls) and self._is_usable()
@@ -67,7 +83,7 @@ class JsonConnection:
             if not is_reused:
                 self._open(address, tls, end_s)
             status, kind, body = self._exchange(address, path, json.dumps(content).encode(), end_s)
-        except (OSError, UnicodeError, http.client.HTTPException) as error:
+        except (OSError, InvalidValue, UnicodeError, http.client.HTTPException) as error:
             self.close()
             reason = getattr(error, "strerror", None) or "Socket closed"
             if isinstance(error, TimeoutError):
@@ -102,7 +118,7 @@ class JsonConnection:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self._socket.settimeout(_left_s(end_s))
-            secure = tls.client_context.wrap_socket(
+            secure = tls.json_context.wrap_socket(
                 self._socket, server_hostname=address.host.encode()
             )
             self._socket = secure

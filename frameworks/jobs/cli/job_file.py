@@ -15,6 +15,7 @@ from frameworks.jobs.cli import toml_text
 from frameworks.jobs.cli.files import template_sources
 from frameworks.jobs.cli.files.sources import local_path, secret_sources
 from frameworks.jobs.protocol import Json
+from mesos_py.base.users import default_user
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import Defaults, default_role
@@ -241,8 +242,6 @@ def check_sources(unread: dict[str, str], stored: Json) -> None:
 
 def defaults() -> Json:
     """Return the role and user that `mesos-py run` would choose."""
-    from mesos_py.scheduler.aio import default_user
-
     return {"role": default_role(), "user": Defaults.from_environment().user or default_user()}
 
 

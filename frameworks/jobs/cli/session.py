@@ -6,8 +6,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
@@ -27,8 +26,7 @@ _Command = Callable[..., int | None]
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 
 
-@dataclass(frozen=True)
-class Session:
+class Session(NamedTuple):
     """A client, and the options that several commands share."""
 
     client: JobClient

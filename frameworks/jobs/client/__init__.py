@@ -6,7 +6,6 @@ with JobClient() as client:
 ```
 """
 
-import importlib
 from typing import TYPE_CHECKING, Any
 
 from frameworks.jobs.client.cluster import Agent, ClusterCalls, Reservation, Role, TimeLimits
@@ -21,6 +20,7 @@ from frameworks.jobs.client.submission_types import (
     Submission,
     Usage,
 )
+from mesos_py.base.lazy_exports import find_export
 
 if TYPE_CHECKING:
     from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
@@ -65,6 +65,4 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     # Creating these dataclasses takes several milliseconds, and no command needs them.
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f"{__name__}.job_types"), name)
+    return find_export(__name__, name, "job_types")

@@ -10,9 +10,8 @@ import os
 import re
 import ssl
 import time
-from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
@@ -37,14 +36,12 @@ _WEAK: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class TlsFiles:
+class TlsFiles(NamedTuple):
     """Paths of PEM files. Without `ca`, servers are verified against the system's authorities."""
 
     ca: Path | None = None
     cert: Path | None = None
     key: Path | None = None
-    _: KW_ONLY
     may_be_expired: bool = False
 
 
@@ -82,11 +79,14 @@ class Tls:
             if not files.may_be_expired:
                 self._require_current(needed)
         # Verifies the server's certificate and host name.
-        self.client_context = self._context(ssl.PROTOCOL_TLS_CLIENT)
-        # Masters select the first protocol only on their gRPC port. All other servers speak HTTP.
-        self.client_context.set_alpn_protocols([json_calls.PROTOCOL, "http/1.1"])
-        if self.ca is None:
-            self.client_context.load_default_certs()
+        self.client_context = self._client_context()
+
+    @functools.cached_property
+    def json_context(self) -> ssl.SSLContext:
+        """The client context for JSON calls. Raises InvalidValue if the files are now unusable."""
+        context = self._client_context()
+        context.set_alpn_protocols([json_calls.PROTOCOL])
+        return context
 
     @functools.cached_property
     def chain(self) -> list[x509.Certificate]:
@@ -197,6 +197,12 @@ class Tls:
             if each in self.chain:
                 raise HostNotReady(CERT_FIELD, str(self.files.cert), reason)
             raise HostNotReady(CA_FIELD, str(self.files.ca), reason)
+
+    def _client_context(self) -> ssl.SSLContext:
+        context = self._context(ssl.PROTOCOL_TLS_CLIENT)
+        if self.ca is None:
+            context.load_default_certs()
+        return context
 
     def _context(self, protocol: ssl._SSLMethod) -> ssl.SSLContext:
         context = new_context(protocol)

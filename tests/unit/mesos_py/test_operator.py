@@ -8,6 +8,7 @@ import pytest
 from mesos_py import operator
 from mesos_py.builders.reservations import reserved_for
 from mesos_py.builders.volumes import volume_on
+from mesos_py.election import leader_client
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -80,6 +81,7 @@ def no_pauses(monkeypatch):
 
     time = Time()
     monkeypatch.setattr(operator, "time", time)
+    monkeypatch.setattr(leader_client, "time", time)
     return time
 
 

@@ -112,9 +112,9 @@ def command(
 
 
 def _print(lines: list[str], watch: bool) -> None:
-    import shutil
-
     if watch and output.on_terminal():
+        import shutil
+
         width, height = shutil.get_terminal_size()
         if len(lines) > (room := max(3, height - 2)):
             lines[room - 1 :] = [f"and {len(lines) - room + 1} more lines"]

@@ -13,7 +13,7 @@ from mesos_py.model.job_requests import error_response, json_response
 @pytest.fixture
 def operator(monkeypatch):
     made = Mock()
-    monkeypatch.setattr("frameworks.jobs.client.connection.OperatorClient", Mock(return_value=made))
+    monkeypatch.setattr("frameworks.jobs.client.connection.JsonClient", Mock(return_value=made))
     return made
 
 

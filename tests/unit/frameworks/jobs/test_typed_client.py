@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.jobs.client import JobClient, Record, submissions, task_access
 from frameworks.jobs.client.decoding import build
-from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.api.submissions import actions, queries
 from mesos_py.base.address import Address
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from mesos_py.security.identity import Identity
@@ -98,10 +98,14 @@ def test_keys_from_a_newer_master_are_skipped():
     assert build(Record, {"index": 0, "state": "pending", "new": 1}) == Record(0, "pending")
 
 
+def master_at(**address):
+    return {"get_master": {"master_info": {"address": address}}}
+
+
 def test_task_variables_hold_no_private_key():
     operator, pem = Mock(), "-----BEGIN {0}-----\nAAAA\n-----END {0}-----"
     operator.identity.tls().ca = f"{pem.format('KEY')}\n{pem.format('CERTIFICATE')}".encode()
-    operator.execute().get_master.master_info.address.port = 8
+    operator.execute.return_value = master_at(port=8)
     found = task_access.variables("m:7", operator)
     assert list(found.values()) == ["https://m:8", pem.format("CERTIFICATE")]
 
@@ -113,7 +117,7 @@ def test_task_variables_hold_no_zookeeper_password():
 
 def test_tasks_get_the_advertised_address_of_a_loopback_master():
     operator = Mock(leader=lambda: Address("localhost", 7), identity=Identity())
-    operator.execute().get_master.master_info.address = Mock(hostname="m", ip="192.0.2.1")
+    operator.execute.return_value = master_at(hostname="m", ip="192.0.2.1")
     assert list(task_access.variables("localhost:7", operator).values()) == [
         "localhost:7,m:7,192.0.2.1:7",
         "",
@@ -130,3 +134,26 @@ def test_listed_submission_takes_no_value_from_its_neighbour(client):
     numbers = [client.submit({"command": "true", **each}).number for each in jobs]
     client.cancel(numbers[0])
     assert client.submissions().submissions == [client.submission(each) for each in numbers]
+
+
+@pytest.mark.parametrize(("has_route", "requests"), [(True, 2), (False, 4)])
+def test_cancel_many_returns_each_result_from_new_and_old_masters(
+    client, monkeypatch, has_route, requests
+):
+    monkeypatch.setattr(submissions, "MAX_BATCH", 2)
+    if not has_route:
+        monkeypatch.setattr(actions, "handle_many", Mock(side_effect=NotFound("route", "POST")))
+    first, second, third = (client.submit(ARRAY).number for _ in range(3))
+    client.request.reset_mock()
+    found = client.cancel_many({first: None, 9999: None, second: [0, 2], third: []})
+    assert isinstance(found.pop(9999), NotFound)
+    assert found == {first: 500, second: 2, third: 0}
+    assert client.request.call_count == requests
+
+
+@pytest.mark.parametrize("other", [{"number": 1}, {"number": "2"}, {"number": 2, "index": 0}, 2])
+def test_batch_with_a_malformed_entry_cancels_nothing(client, other):
+    client.submit(ARRAY)
+    with pytest.raises(InvalidValue):
+        client.request("POST", "/submissions:cancel", body={"submissions": [{"number": 1}, other]})
+    assert client.submission(1).state == "pending"
