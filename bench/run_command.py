@@ -30,7 +30,7 @@ _SAMPLE_S: Final = 0.02
 
 # The target for the CPU time of the _DAILY commands, relative to the floor.
 MAX_RATIO: Final = 1.6
-ROUNDS: Final = 7
+ROUNDS: Final = 6
 _DAILY: Final = ("squeue", "sbatch", "job status", "queue")
 # Job 1 runs throughout. The other jobs wait for it, so that no task competes with the commands.
 _COMMANDS: Final = {

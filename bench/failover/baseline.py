@@ -65,7 +65,8 @@ async def serve(port: int, port_file: Path, security_dir: Path | None) -> None:
     server = rpc.new_server()
     tls = None
     if security_dir is not None:
-        tls = ServerTls(TlsFiles(*(security_dir / name for name in (CA_FILE, CERT_FILE, KEY_FILE))))
+        ca, cert, key = (security_dir / name for name in (CA_FILE, CERT_FILE, KEY_FILE))
+        tls = ServerTls(TlsFiles(ca, cert, key))
     port = rpc.bind(server, LOOPBACK, port, tls)
     bare: Any = BaselineServer()
     scheduler_pb2_grpc.add_SchedulerServiceServicer_to_server(bare, server)

@@ -65,7 +65,8 @@ class Identity:
         use_tls: bool = False,
     ) -> None:
         paths = [None if each is None else Path(each) for each in (ca_file, cert_file, key_file)]
-        files = TlsFiles(*(each and each.absolute() for each in paths))
+        ca, cert, key = (each and each.absolute() for each in paths)
+        files = TlsFiles(ca, cert, key)
         self.defaults = Defaults()
         self._tls: Reloadable[Tls] | None = None
         self._login: StoredLogin | None = None

@@ -6,12 +6,10 @@ import contextlib
 import json
 import os
 import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from mesos_py.base.atomic_files import write_durably
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 from mesos_py.formats import FORMAT_KEY, pop_format
@@ -104,6 +102,8 @@ class StoredLogin:
             ) from None
 
     def _log_in(self, state: State, *, may_prompt: bool) -> None:
+        from mesos_py.base.atomic_files import write_durably
+
         # Most commands find a current certificate, and do not need this module.
         from mesos_py.security.logins import client
 
@@ -128,6 +128,8 @@ class StoredLogin:
         return state.stamp
 
     def _save(self, state: State) -> None:
+        from mesos_py.base.atomic_files import write_durably
+
         content = json.dumps({FORMAT_KEY: FORMAT, **state._asdict()}, indent=2)
         write_durably(self.directory / LOGIN_FILE, f"{content}\n".encode())
 
@@ -137,6 +139,8 @@ def _public_key(path: Path) -> bytes:
 
     Renewals keep the key, so that concurrent commands cannot leave a mismatched pair of files.
     """
+    import tempfile
+
     from mesos_py.security.tls import certificates
 
     path.parent.mkdir(0o700, parents=True, exist_ok=True)
