@@ -13,7 +13,7 @@ import socket
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
@@ -362,8 +362,8 @@ class _RejectConnection(asyncio.Protocol):
     """A protocol that responds with 503 and closes, for connections over the limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        transport.write(_BUSY)
+        # The master's own TLS transport does not inherit from asyncio's.
+        cast(asyncio.Transport, transport).write(_BUSY)
         transport.close()
 
 

@@ -2,6 +2,8 @@
 
 import datetime
 import os
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -58,6 +60,15 @@ def test_program_that_runs_for_days_renews_twice_a_day_with_one_key(host):
         host.now_s += HOUR
     assert (host.asked, len({e.cert for e in seen}), len({e.key for e in seen})) == (6, 6, 1)
     assert identity.tls().files.key.stat().st_mode & 0o077 == 0
+
+
+def test_current_login_with_a_chain_loads_without_cryptography(host):
+    assert run(["login", "ann@gpu1"]) == 0
+    with Identity.from_environment().tls().files.cert.open("ab") as chain:
+        chain.write(certificates.pem_of(ca.new_authority(DAY).certificate))
+    code = "import sys; from mesos_py.json_client import JsonClient; "
+    code += "print(JsonClient().identity.renews, 'cryptography' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", code]) == b"True False\n"
 
 
 def test_failed_renewal_warns_until_the_expiry_and_then_fails(host, capsys):
