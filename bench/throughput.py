@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import os
 import subprocess
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Final
 
 import psutil
 
 from bench import run_command
-from bench.processes import BenchFailed, cpu_seconds, processes
+from bench.processes import BenchFailed, Processes, cpu_seconds, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 from mesos_py.builders.tasks import command_task
@@ -31,44 +33,72 @@ CPUS: Final = 0.01
 NEED: Final = Resources.of(cpus=CPUS, mem=32)
 AGENT: Final = f"cpus:{SLOTS * CPUS:g};mem:{SLOTS * 32}"
 TIMEOUT_S: Final = 900.0
+# The target for tasks per second, as a fraction of the rate of a plain spawn loop.
+MIN_RATIO: Final = 0.65
+OWN: Final = "this version"
+
+
+@dataclass
+class Cluster:
+    """The master's address and the process ids, by program, of one installation."""
+
+    master: str
+    pids: dict[str, list[int]]
+
+
+@dataclass
+class Sample:
+    rate: float
+    # CPU seconds per task, by program.
+    cpu_s: dict[str, float]
 
 
 @dataclass
 class Run:
-    tasks: int
-    seconds: float
-    # CPU seconds by process.
-    cpu_s: dict[str, float]
+    # One sample for each installation.
+    samples: dict[str, Sample]
     # Baselines: rate and CPU per process of a posix_spawn loop, and rate of a subprocess loop.
     floor: float
     floor_cpu_s: float
     with_subprocess: float
 
 
-def run(quick: bool) -> Result:
+def run(quick: bool, masters: Sequence[Path] = ()) -> Result:
+    """Alternate between a spawn loop, this version and the `mesos-py` programs in `masters`."""
     runs, tasks, baseline_count = (2, 50, 50) if quick else (5, 2000, 1000)
     with processes() as running:
-        master, address = running.daemon("master")
-        flags = ["--master", address, "--resources", AGENT, "--tasks-on-exit=end"]
-        agent, _ = running.daemon("agent", *flags)
-        wardens = [child.pid for child in psutil.Process(agent.pid).children()]
-        pids = {
-            "master": [master.pid],
-            "agent": [agent.pid],
-            "warden": wardens,
-            "scheduler": [os.getpid()],
+        commands = {OWN: running.command} | {str(x): [str(x.absolute())] for x in masters}
+        clusters = {
+            name: start_cluster(running, command, number)
+            for number, (name, command) in enumerate(commands.items())
         }
-        results = asyncio.run(measure(address, pids, runs, tasks, baseline_count))
+        results = asyncio.run(measure(clusters, runs, tasks, baseline_count))
+        address = clusters[OWN].master
         # Alternate, so that both see the same state of the agent's work directory.
         rounds = []
-        for _ in range(1 if quick else 3):
+        for _ in range(1 if quick else 2):
             small, large = (tasks // 2, tasks) if quick else (1000, 10_000)
             sdk_rate = asyncio.run(sdk_rate_of(address, large))
             samples = [run_command.measure(address, count, CPUS) for count in (small, large)]
             rounds.append(run_command.Round(sdk_rate, *samples))
-    output = result(results)
+    output = result(results, tasks)
     run_command.add_to(output, rounds)
     return output
+
+
+def start_cluster(running: Processes, command: list[str], number: int) -> Cluster:
+    """Start a master and one agent with the given `mesos-py` command."""
+    running.command = command
+    master, address = running.daemon(f"master-{number}")
+    flags = ["--master", address, "--resources", AGENT, "--tasks-on-exit=end"]
+    agent, _ = running.daemon(f"agent-{number}", *flags)
+    pids = {
+        "master": [master.pid],
+        "agent": [agent.pid],
+        "warden": [child.pid for child in psutil.Process(agent.pid).children()],
+        "scheduler": [os.getpid()],
+    }
+    return Cluster(address, pids)
 
 
 async def sdk_rate_of(master: str, tasks: int) -> float:
@@ -82,24 +112,32 @@ async def sdk_rate_of(master: str, tasks: int) -> float:
 
 
 async def measure(
-    master: str, pids: dict[str, list[int]], runs: int, tasks: int, baseline_count: int
+    clusters: Mapping[str, Cluster], runs: int, tasks: int, baseline_count: int
 ) -> list[Run]:
-    framework = FrameworkInfo(name="bench-throughput")
     results = []
-    async with (
-        SchedulerClient(framework, master, connect_timeout_s=10) as client,
-        asyncio.timeout(TIMEOUT_S),
-    ):
-        scheduler = SaturatingScheduler(client)
-        await scheduler.run_all(tasks // 5)  # warm-up
+    async with contextlib.AsyncExitStack() as stack, asyncio.timeout(TIMEOUT_S):
+        schedulers = {}
+        for name, cluster in clusters.items():
+            framework = FrameworkInfo(name="bench-throughput")
+            client = SchedulerClient(framework, cluster.master, connect_timeout_s=10)
+            schedulers[name] = SaturatingScheduler(await stack.enter_async_context(client))
+            await schedulers[name].run_all(tasks // 5)  # warm-up
+        order = list(clusters)
         for _ in range(runs):
             floor, floor_cpu_s = loop_of_posix_spawn(baseline_count)
             compared = loop_of_subprocess(baseline_count // 5)
-            before = {name: cpu_seconds(of) for name, of in pids.items()}
-            seconds = await scheduler.run_all(tasks)
-            used = {name: cpu_seconds(of) - before[name] for name, of in pids.items()}
-            results.append(Run(tasks, seconds, used, floor, floor_cpu_s, compared))
+            samples = {x: await sample(schedulers[x], clusters[x], tasks) for x in order}
+            results.append(Run(samples, floor, floor_cpu_s, compared))
+            # No installation should always run during another's background work.
+            order.reverse()
     return results
+
+
+async def sample(scheduler: SaturatingScheduler, cluster: Cluster, tasks: int) -> Sample:
+    before = {name: cpu_seconds(of) for name, of in cluster.pids.items()}
+    seconds = await scheduler.run_all(tasks)
+    used = {name: (cpu_seconds(of) - before[name]) / tasks for name, of in cluster.pids.items()}
+    return Sample(tasks / seconds, used)
 
 
 def loop_of_posix_spawn(count: int) -> tuple[float, float]:
@@ -166,34 +204,39 @@ class SaturatingScheduler:
         self._offers = []
 
 
-def result(results: list[Run]) -> Result:
-    rate = Spread.of([one.tasks / one.seconds for one in results])
+def result(results: list[Run], tasks: int) -> Result:
     floor = Spread.of([one.floor for one in results])
+    direct = Spread.of([one.floor_cpu_s * 1e6 for one in results])
     compared = Spread.of([one.with_subprocess for one in results])
-    ratio = Spread.of([one.tasks / one.seconds / one.floor for one in results])
+    ratio = ratio_of(OWN, results).median
+    note = "including child processes"
     return Result(
         name="throughput",
         title="throughput: tasks of `true` through one agent",
         rows=[
-            Row("tasks", rate, "1/s", digits=0),
+            *(row for name in results[0].samples for row in rows_of(name, results)),
             Row("plain loop of posix_spawn and wait", floor, "1/s", floor=True, digits=0),
+            Row("CPU per process, plain loop", direct, "µs", floor=True, digits=0, note=note),
             Row("for comparison: loop of subprocess.run", compared, "1/s", digits=0),
-            Row("fraction of the baseline", ratio, "", digits=2),
-            *cpu_rows(results),
         ],
-        aim="at least a third of the baseline",
-        reached=f"{ratio.median:.2f} of the baseline",
-        met=ratio.median >= 1 / 3,
-        parameters={"tasks_per_run": results[0].tasks, "in_flight": SLOTS, "command": ARGV},
-        details={"runs": [vars(one) for one in results]},
+        aim=f"at least {MIN_RATIO} of the baseline",
+        reached=f"{ratio:.2f} of the baseline",
+        met=ratio >= MIN_RATIO,
+        parameters={"tasks_per_run": tasks, "in_flight": SLOTS, "command": ARGV},
+        details={"runs": [asdict(one) for one in results]},
     )
 
 
-def cpu_rows(results: list[Run]) -> Iterator[Row]:
-    for name in results[0].cpu_s:
-        per_task = Spread.of([one.cpu_s[name] / one.tasks * 1e6 for one in results])
+def ratio_of(installation: str, results: list[Run]) -> Spread:
+    return Spread.of([one.samples[installation].rate / one.floor for one in results])
+
+
+def rows_of(installation: str, results: list[Run]) -> Iterator[Row]:
+    samples = [one.samples[installation] for one in results]
+    yield Row(f"tasks: {installation}", Spread.of([one.rate for one in samples]), "1/s", digits=0)
+    ratio = ratio_of(installation, results)
+    yield Row(f"fraction of the baseline: {installation}", ratio, "", digits=2)
+    for name in samples[0].cpu_s:
+        per_task = Spread.of([one.cpu_s[name] * 1e6 for one in samples])
         note = "excluding child processes" if name == "warden" else ""
-        yield Row(f"CPU per task, {name}", per_task, "µs", digits=0, note=note)
-    direct = Spread.of([one.floor_cpu_s * 1e6 for one in results])
-    note = "including child processes"
-    yield Row("CPU per process, plain loop", direct, "µs", floor=True, digits=0, note=note)
+        yield Row(f"CPU per task, {name}: {installation}", per_task, "µs", digits=0, note=note)
