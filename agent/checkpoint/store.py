@@ -37,6 +37,8 @@ _FORMAT_VOLUMES: Final = 3
 _APPLICATION_ID: Final = 0x6D706361
 # Number of transactions between background WAL checkpoints.
 _WAL_CHECKPOINT_EVERY: Final = 2_000
+# A large transaction counts once more for this many records, which bounds the size of the WAL.
+_RECORDS_PER_TRANSACTION: Final = 16
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS records (
@@ -145,9 +147,9 @@ class Checkpoint:
             for kind, key, data in changes:
                 text = "/".join(key)
                 if data is None:
-                    db.execute(_REMOVE, (kind.value, text))
+                    db.execute(_REMOVE, (str(kind), text))
                 else:
-                    db.execute(_PUT, (kind.value, text, zlib.crc32(data), data))
+                    db.execute(_PUT, (str(kind), text, zlib.crc32(data), data))
             db.execute("COMMIT")
         except sqlite3.Error as error:
             if db.in_transaction:
@@ -161,7 +163,7 @@ class Checkpoint:
             if durable:
                 db.execute("PRAGMA synchronous = NORMAL")
         self._format = max(needed, self._format)
-        self._wal_transactions += 1
+        self._wal_transactions += 1 + len(changes) // _RECORDS_PER_TRANSACTION
         if self._wal_transactions >= _WAL_CHECKPOINT_EVERY and self._wal_thread is None:
             self._wal_transactions = 0
             self._wal_thread = threading.Thread(

@@ -25,6 +25,11 @@ log = logs.get("agent.warden")
 
 # Number of queued "forget" messages that triggers a write by itself.
 _FORGET_BATCH: Final = 100
+# While the warden has more than BUSY_STARTS starts queued, its messages are collected for up to
+# _BATCH_S. Each delivery costs a checkpoint transaction and several round trips to the master.
+# The warden does not collect them itself, because they would be lost if it crashed.
+BUSY_STARTS: Final = 32
+_BATCH_S: Final = 0.04
 # A healthy warden responds much sooner than this.
 _RESPONSE_TIMEOUT_S: Final = 10.0
 
@@ -145,6 +150,10 @@ class WardenClient(asyncio.Protocol):
         self._unpacker = protocol.Unpacker()
         self._queue: list[list[Any]] = []
         self._forgotten: list[list[Any]] = []
+        # Containers whose "start" request the warden has not answered.
+        self._starting: set[str] = set()
+        self._received: list[list[Any]] = []
+        self._delivery: asyncio.TimerHandle | None = None
         self._transport: asyncio.Transport | None = None
         self._process: subprocess.Popen[bytes] | None = None
         # Set if the warden is not our child.
@@ -173,6 +182,8 @@ class WardenClient(asyncio.Protocol):
         await asyncio.get_running_loop().create_connection(lambda: self, sock=attached.link)
 
     def send(self, message: list[Any]) -> None:
+        if message[0] == "start":
+            self._starting.add(message[1]["id"])
         self._queue.append(message)
 
     def forget(self, container_id: str) -> None:
@@ -235,10 +246,29 @@ class WardenClient(asyncio.Protocol):
             if self._transport is not None:
                 self._transport.abort()
             return
-        self._listener.on_warden_messages(messages)
+        self._received += messages
+        self._starting.difference_update(m[1] for m in messages if m[0] in ("started", "failed"))
+        if len(self._starting) <= BUSY_STARTS:
+            self._deliver()
+        elif self._delivery is None:
+            self._delivery = asyncio.get_running_loop().call_later(_BATCH_S, self._deliver)
+
+    def _deliver(self) -> None:
+        if self._delivery is not None:
+            self._delivery.cancel()
+            self._delivery = None
+        messages, self._received = self._received, []
+        if messages:
+            self._listener.on_warden_messages(messages)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
+        try:
+            self._deliver()
+        finally:
+            self._on_disconnected()
+
+    def _on_disconnected(self) -> None:
         if not self._detaching:
             status = self._reap()
         if not self._disconnected.done():

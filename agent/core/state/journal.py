@@ -18,7 +18,7 @@ from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 
-class Kind(enum.Enum):
+class Kind(enum.StrEnum):
     """Checkpoint record types. The values are stored in the database."""
 
     AGENT = "agent"
@@ -31,8 +31,7 @@ class Kind(enum.Enum):
     VOLUMES = "volumes"
 
 
-# Kinds that must survive a reboot and so are fsynced. This is a tuple because three comparisons are
-# faster than hashing an Enum, and every write checks it.
+# Kinds that must survive a reboot and so are fsynced.
 DURABLE_KINDS = (Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES)
 
 

@@ -99,6 +99,13 @@ def test_wal_is_checkpointed_into_the_database_file(checkpoint, monkeypatch):
     assert len(again(checkpoint)) == 3
 
 
+def test_large_transaction_brings_the_wal_checkpoint_forward(checkpoint, monkeypatch):
+    monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 3)
+    checkpoint.write([Change(TASK, (str(number),), b"x" * 500) for number in range(100)])
+    checkpoint._wal_thread.join()
+    assert checkpoint.path.stat().st_size > 50_000
+
+
 def test_wal_size_stays_bounded_when_background_checkpoints_are_partial(checkpoint, monkeypatch):
     """Use an open reader to stop each WAL checkpoint early, as concurrent writes would."""
     monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 5)
