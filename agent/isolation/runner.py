@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from agent.core.state.effects import ContainerSpec
 from agent.isolation.base import NOTHING, Container, Isolator, Limitation, Preparation, Recovered
+from agent.isolation.cgroups.isolator import CgroupIsolator
 from agent.isolation.posix import PosixIsolator
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.errors import Unavailable
@@ -226,13 +227,13 @@ class IsolatorRunner:
         return await self.run(container_id, lambda: self.usage(container_id)) if self.active else {}
 
     def read_cgroups(self, container_id: str, use: Callable[[Mapping[str, float]], None]) -> None:
-        """Call `use` in the container's thread with its cgroup statistics, if they are readable."""
+        """Call `use` in the container's thread with its final cgroup statistics, if readable."""
 
-        def work(isolator: Isolator) -> None:
-            use(isolator.usage(container_id))
+        def work(isolator: CgroupIsolator) -> None:
+            use(isolator.final_usage(container_id))
 
         for each in self._isolators:
-            if each.__module__.startswith("agent.isolation.cgroups."):
+            if isinstance(each, CgroupIsolator):
                 self._submit(container_id, partial(work, each))
 
     def usage(self, container_id: str) -> dict[str, float]:

@@ -42,5 +42,9 @@ class Controller:
         """Return the usage statistics that are available for the container."""
         return {}
 
+    def final_usage(self, container_id: str) -> dict[str, float]:
+        """Return the part of `usage` that is recorded for an exited container."""
+        return {}
+
     def forget(self, container_id: str) -> None:
         """Drop the state of a container whose cgroups have been removed."""

@@ -58,6 +58,9 @@ class Cpu(Controller):
         else:
             group.write("cpu.weight", weight(milli))
 
+    def final_usage(self, container_id: str) -> dict[str, float]:
+        return {} if self.v1 else self.usage(container_id)
+
     def usage(self, container_id: str) -> dict[str, float]:
         group = self.group(container_id)
         stat = parse_keyed(group.read_or_none("cpu.stat"))

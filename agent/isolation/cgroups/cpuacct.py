@@ -14,6 +14,9 @@ _TICKS: Final = os.sysconf("SC_CLK_TCK")
 class CpuAccounting(Controller):
     name = "cpuacct"
 
+    def final_usage(self, container_id: str) -> dict[str, float]:
+        return self.usage(container_id)
+
     def usage(self, container_id: str) -> dict[str, float]:
         group = self.group(container_id)
         user = number(group.read_or_none("cpuacct.usage_user"))

@@ -105,6 +105,9 @@ class Group:
     def children(self) -> list[str]:
         """Return the names of the child cgroups, or [] if this one does not exist."""
         try:
+            # A directory has two links plus one per subdirectory. Listing a cgroup is much slower.
+            if os.stat(self.path).st_nlink == 2:  # noqa: PTH116 (the path is a str)
+                return []
             with os.scandir(self.path) as entries:
                 return [each.name for each in entries if each.is_dir(follow_symlinks=False)]
         except FileNotFoundError:

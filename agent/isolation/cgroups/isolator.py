@@ -197,6 +197,13 @@ class CgroupIsolator(Isolator):
             found.update(each.usage(container_id))
         return found
 
+    def final_usage(self, container_id: str) -> Usage:
+        """Return an exited container's CPU time, memory peak and OOM kills."""
+        found: dict[str, float] = {}
+        for each in self.controllers:
+            found.update(each.final_usage(container_id))
+        return found
+
     def watch(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
         self._states[container_id].exceeded = exceeded
         try:

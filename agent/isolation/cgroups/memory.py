@@ -123,6 +123,13 @@ class Memory(Controller):
     def peak(self, group: Group) -> int | None:
         return number(group.read_or_none("memory.max_usage_in_bytes" if self.v1 else "memory.peak"))
 
+    def final_usage(self, container_id: str) -> dict[str, float]:
+        found = {
+            "memory_peak_bytes": self.peak(self.group(container_id)),
+            "memory_oom_kills": self.kills(container_id),
+        }
+        return {name: value for name, value in found.items() if value is not None}
+
     def usage(self, container_id: str) -> dict[str, float]:
         group = self.group(container_id)
         stat = parse_keyed(group.read_or_none("memory.stat"))

@@ -50,6 +50,31 @@ def kernel_kills(tree: FakeTree, version: int, how_many: int, container_id: str 
     path.write_text(text.format(how_many))
 
 
+def test_final_usage_has_the_cpu_time_memory_peak_and_oom_kills(tree, version):
+    made = isolator(tree, version)
+    made.prepare(container())
+    kernel_kills(tree, version, 1)
+    files = {
+        1: [
+            ("cpuacct", "cpuacct.usage_user", "2000000000"),
+            ("cpuacct", "cpuacct.usage_sys", "3000000000"),
+            ("memory", "memory.max_usage_in_bytes", "4096"),
+        ],
+        2: [
+            ("unified", "cpu.stat", "user_usec 2000000\nsystem_usec 3000000"),
+            ("unified", "memory.peak", "4096"),
+        ],
+    }
+    for hierarchy, name, text in files[version]:
+        (tree.root / hierarchy / "mesos_py" / "agent-S0" / "c1" / name).write_text(text)
+    assert made.final_usage("c1") == {
+        "cpu_user_seconds": 2,
+        "cpu_system_seconds": 3,
+        "memory_peak_bytes": 4096,
+        "memory_oom_kills": 1,
+    }
+
+
 def test_isolator_prepare_returns_one_cgroup_to_enter_per_hierarchy(tree, version):
     made = isolator(tree, version)
     enter = made.prepare(container()).enter
