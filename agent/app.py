@@ -20,6 +20,7 @@ from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
 from agent.resources import parse_attributes, parse_domain
+from mesos_py.base import gc_tuning
 from mesos_py.base.clock import SystemClock
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources.gpus import MODEL_ATTRIBUTE
@@ -151,6 +152,7 @@ async def serve(flags: AgentFlags) -> None:
         loop.add_signal_handler(number, daemon.shutdown.stop)
     try:
         await daemon.start()
+        gc_tuning.settle()
         await daemon.shutdown.ended
     finally:
         await daemon.close()
