@@ -84,7 +84,7 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
     parent = os.dup(root)
     try:
         for part in above:
-            parent = _swap(parent, _ensure_directory(parent, part, parent_mode(parent)))
+            parent = _swap(parent, _ensure_directory(parent, part))
         is_nested = above[-1:] in ([TASKS], [CONTAINERS])
         fd = _ensure_directory(parent, name, MODE if is_nested else own_mode(parent))
         try:
@@ -192,13 +192,14 @@ def open_file(sandbox: int, parts: list[str]) -> int:
     return fd
 
 
-def _ensure_directory(parent: int, name: str, mode: int) -> int:
+def _ensure_directory(parent: int, name: str, mode: int | None = None) -> int:
+    """Open a directory, or create it with `mode`, which defaults to `parent_mode`."""
     try:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     except FileNotFoundError:
         # A concurrent launch may create it first.
         with contextlib.suppress(FileExistsError):
-            return new_directory(parent, name, mode)
+            return new_directory(parent, name, parent_mode(parent) if mode is None else mode)
         return os.open(name, _DIRECTORY, dir_fd=parent)
 
 
@@ -227,6 +228,10 @@ def _replace_symlink(parent: int, link: str, target: str) -> None:
     try:
         os.symlink(target, link, dir_fd=parent)
     except FileExistsError:
+        # With isolators, the agent has already created the sandbox when the warden opens it.
+        with contextlib.suppress(OSError):
+            if os.readlink(link, dir_fd=parent) == target:
+                return
         temporary = f".{link}-{target}"
         with contextlib.suppress(FileExistsError):
             os.symlink(target, temporary, dir_fd=parent)

@@ -14,6 +14,7 @@ import contextlib
 import hashlib
 import os
 import stat
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +36,7 @@ def parts_of(container_id: str, member_id: str = "") -> tuple[str, ...]:
     return (*own, _digest(member_id)[:7]) if member_id else own
 
 
+@lru_cache(maxsize=1024)
 def _digest(text: str) -> str:
     return base64.b32encode(hashlib.sha256(text.encode()).digest()[:10]).decode().lower()
 
@@ -43,8 +45,8 @@ def create(work_dir: str, parts: tuple[str, ...], user: User) -> None:
     """Create a directory that only `user` can enter. Raises OSError."""
     # Only the agent can write to the parent directories, so a task cannot put a symlink in the
     # path.
-    path = Path(work_dir, *parts)
-    path.mkdir(PRIVATE)
+    path = "/".join((work_dir, *parts))
+    os.mkdir(path, PRIVATE)  # noqa: PTH102 (pathlib costs as much as the system call)
     if user.switch is not None:
         os.chown(path, user.uid, user.gid)
 
@@ -80,7 +82,7 @@ def saved_alias(work_dir: str) -> str:
 def remove_if_empty(work_dir: str, parts: tuple[str, ...]) -> bool:
     """Remove a directory that has no files, and return whether the directory is gone."""
     try:
-        Path(work_dir, *parts).rmdir()
+        os.rmdir("/".join((work_dir, *parts)))  # noqa: PTH106 (see `create`)
     except OSError as error:
         return isinstance(error, FileNotFoundError)
     return True

@@ -25,7 +25,16 @@ from agent.os_level.tree_removal import Trash, mounted_beneath
 from agent.sandboxes.census import Census, Measured
 from agent.sandboxes.deletions import TRASH, Deletions
 from agent.sandboxes.host import Host
-from agent.sandboxes.inventory import BYTES, INODES, SandboxInfo, Size, inspect, move_to_trash, scan
+from agent.sandboxes.inventory import (
+    BYTES,
+    INODES,
+    SandboxInfo,
+    Size,
+    inspect,
+    inspect_open,
+    move_to_trash,
+    scan,
+)
 from agent.sandboxes.outputs import Outputs
 from agent.sandboxes.pressure import Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
@@ -516,7 +525,7 @@ class Collector:
                     sandbox.closing(sandbox.open_directory(root, parts)) as fd,
                 ):
                     os.utime(fd)
-                    self._known[parts] = inspect(root, parts, time.time())
+                    self._known[parts] = inspect_open(fd, parts, time.time())
 
 
 def remove_directory(work_dir: str, parts: tuple[str, ...]) -> None:

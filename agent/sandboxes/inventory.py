@@ -67,19 +67,24 @@ def _directories(root: int, parts: tuple[str, ...]) -> list[tuple[str, ...]]:
 def inspect(root: int, parts: tuple[str, ...], now_wall_s: float) -> SandboxInfo:
     """Describe a sandbox, without its size. Raises OSError."""
     with sandbox.closing(sandbox.open_directory(root, parts)) as fd:
-        top = os.fstat(fd)
-        times = [top.st_mtime]
-        published = False
-        for name in (sandbox.STDOUT, sandbox.STDERR, PUBLISHED):
-            with contextlib.suppress(FileNotFoundError):
-                status = os.stat(name, dir_fd=fd, follow_symlinks=False)
-                if name == PUBLISHED:
-                    published = stat.S_ISDIR(status.st_mode)
-                else:
-                    times.append(status.st_mtime)
-        if times[0] > now_wall_s + _CLOCK_SLACK_S:
-            os.utime(fd)
-            times[0] = now_wall_s
+        return inspect_open(fd, parts, now_wall_s)
+
+
+def inspect_open(fd: int, parts: tuple[str, ...], now_wall_s: float) -> SandboxInfo:
+    """Describe the sandbox that is open as `fd`, without its size. Raises OSError."""
+    top = os.fstat(fd)
+    times = [top.st_mtime]
+    published = False
+    for name in (sandbox.STDOUT, sandbox.STDERR, PUBLISHED):
+        with contextlib.suppress(FileNotFoundError):
+            status = os.stat(name, dir_fd=fd, follow_symlinks=False)
+            if name == PUBLISHED:
+                published = stat.S_ISDIR(status.st_mode)
+            else:
+                times.append(status.st_mtime)
+    if times[0] > now_wall_s + _CLOCK_SLACK_S:
+        os.utime(fd)
+        times[0] = now_wall_s
     usable = [each for each in times if each <= now_wall_s + _CLOCK_SLACK_S]
     return SandboxInfo(parts, top.st_uid, max(usable, default=now_wall_s), published)
 

@@ -65,12 +65,13 @@ class SecretStore:
 
     def remove(self, owner: Sequence[str]) -> None:
         """Delete the files of a container or task, if it has any."""
-        path = self._root.joinpath(*map(sandbox.check_part, owner))
+        # Avoid pathlib, because this runs for every task and few tasks have secrets.
+        path = "/".join((str(self._root), *map(sandbox.check_part, owner)))
         try:
-            if path.exists():
+            if os.access(path, os.F_OK):
                 shutil.rmtree(path)
         except OSError as error:
-            log.error("cannot delete secret files", path=str(path), error=error)
+            log.error("cannot delete secret files", path=path, error=error)
 
     def remove_all_but(self, live: Container[str]) -> None:
         """Delete the files of containers that exited while no agent was running."""

@@ -158,6 +158,9 @@ class UpdateStreams:
             return Ack.UNKNOWN
         if stream.queue[0].uuid != uuid:
             return Ack.MISMATCH
+        if is_terminal(stream.queue[0].state):
+            self._close(key)
+            return Ack.ENDED
         acknowledged = stream.queue.popleft()
         number = stream.numbers.popleft()
         self._journal.acknowledged(key, number, acknowledged, stream.latest)
@@ -166,9 +169,6 @@ class UpdateStreams:
             oldest, forgotten = stream.acked.popleft()
             stream.uuids.discard(forgotten)
             self._journal.remove_updates(key, [oldest])
-        if is_terminal(acknowledged.state):
-            self._close(key)
-            return Ack.ENDED
         if stream.queue and not self._paused:
             self._send_head(key, stream, FIRST_RETRY_S, now.monotonic_s)
         else:
