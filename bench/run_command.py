@@ -30,7 +30,7 @@ _SAMPLE_S: Final = 0.02
 
 # The target for the CPU time of the _DAILY commands, relative to the floor.
 MAX_RATIO: Final = 1.6
-ROUNDS: Final = 6
+ROUNDS: Final = 10
 _DAILY: Final = ("squeue", "sbatch", "job status", "queue")
 # Job 1 runs throughout. The other jobs wait for it, so that no task competes with the commands.
 _COMMANDS: Final = {
@@ -179,7 +179,8 @@ class _Cluster:
         }
         argv = [str(program), "local", "--agents", "1", "--work-dir", str(home / "work")]
         argv += ["--resources", "cpus:2;mem:8192", *["--secure"] * (kind == "secure")]
-        report = 'echo "$MESOS_PY_MASTER $MESOS_PY_IDENTITY" >"$0"; exec sleep infinity'
+        report = 'echo "$MESOS_PY_MASTER $MESOS_PY_IDENTITY" >"$0.new"; mv "$0.new" "$0"'
+        report += "; exec sleep infinity"
         process = running.start(name, [*argv, "--", "sh", "-c", report, str(home / "ready")])
         master, _, identity = running.wait_for(home / "ready", process, name).partition(" ")
         self._env |= {"MESOS_PY_MASTER": master, "MESOS_PY_IDENTITY": identity}
