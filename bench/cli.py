@@ -8,7 +8,8 @@ import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, cast
+from types import ModuleType
+from typing import Any, Final, cast
 
 import click
 from rich.console import Console
@@ -70,6 +71,16 @@ BENCHES: Final = {
     "flow_latency": "bench.flow.versions",
     "flow_figures": "bench.flow.figures",
 }
+# Option -> the benchmarks that read it.
+_READERS: Final = {
+    "master": ("scale", "commands", "throughput", "submissions", "failover", "flow_latency"),
+    "peer": ("failover", "scale"),
+    "probes": ("scale",),
+    "sizes": ("scale", "failover"),
+    "dump": ("flow",),
+    "trace": ("replay", "replay_queue"),
+    "age": ("pausing",),
+}
 
 
 def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: str | None) -> None:
@@ -98,8 +109,8 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     type=click.Path(
         path_type=Path, exists=True, dir_okay=False, executable=True, resolve_path=True
     ),
-    help="The mesos-py command of another installation, for comparison (scale, commands, "
-    "failover, flow_latency). Repeatable.",
+    help="The mesos-py command of another installation, for comparison "
+    f"({', '.join(_READERS['master'])}). Repeatable.",
 )
 @click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
@@ -178,8 +189,12 @@ def main(
     age: int | None,
     source: Path | None,
 ) -> None:
-    """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
-    _check_options(names, dump=dump, trace=trace, age=age)
+    """Run the benchmarks NAMES (default: all) and compare them with their baselines.
+
+    The exit status is 1 if a run had errors, such as lost tasks. A missed target is not an error.
+    """
+    _check_options(names, peer=peer, probes=probes, sizes=sizes, dump=dump, trace=trace, age=age)
+    _check_masters(names, masters)
     if source is not None and names != ("gpu_packing",):
         raise click.UsageError("--source applies only to the gpu_packing benchmark")
     if tls and not (names and {"scale", "failover"}.issuperset(names)):
@@ -187,16 +202,18 @@ def main(
     _check_part(names, only)
     # Unwind on SIGTERM so that child processes are stopped too.
     signal.signal(signal.SIGTERM, _on_sigterm)
-    console = Console()
     if not quick:
         _compile_master()
     counts = () if sizes is None else tuple(map(int, sizes.split(",")))
+    failed = []
     for name in names or BENCHES:
         module = importlib.import_module(BENCHES[name])
         run = cast("Callable[..., Result]", module.run)
         extra = {
             "failover": (peer, tls, counts, runs, masters, only == "cold"),
             "commands": (masters,),
+            "throughput": (masters,),
+            "submissions": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
             "flow_latency": (front, masters),
@@ -226,19 +243,36 @@ def main(
 
             args = (quick, http.Options(mesos))
         where = machine() | {"quick": quick}
-        if max(where["load_average_before"][0], 0) > 0.5 * (os.cpu_count() or 1):
-            console.print("Warning: this machine is busy, which affects the results.")
+        _warn_if_busy(where["load_average_before"][0])
         try:
             with tracking(name, where, results):
                 result = run(*args)
         except BenchFailed as error:
             raise click.ClickException(f"{name}: {error}") from None
-        show(result, console)
-        path = save(result, where, results)
-        plot.draw(result, path.with_suffix(".png"))
-        if hasattr(module, "draw"):
-            module.draw(result, results)
-        console.print(f"{path} and .png", style="dim", highlight=False)
+        if result.errors:
+            result.met = False
+            failed.append(name)
+        _publish(result, module, where, results)
+    if failed:
+        raise click.ClickException(f"these benchmarks had errors: {', '.join(failed)}")
+
+
+def _warn_if_busy(load_average: float) -> None:
+    if load_average > 0.5 * (os.cpu_count() or 1):
+        click.echo("Warning: this machine is busy, which affects the results.")
+
+
+def _publish(result: Result, module: ModuleType, where: dict[str, Any], directory: Path) -> None:
+    """Print a result, and save it with its plots."""
+    console = Console()
+    show(result, console)
+    path = save(result, where, directory)
+    if not result.rows:
+        return
+    plot.draw(result, path.with_suffix(".png"))
+    if hasattr(module, "draw"):
+        module.draw(result, directory)
+    console.print(f"{path} and .png", style="dim", highlight=False)
 
 
 def _compile_master() -> None:
@@ -249,11 +283,15 @@ def _compile_master() -> None:
 
 def _check_options(names: tuple[str, ...], **options: object) -> None:
     """Reject an option that none of the chosen benchmarks reads."""
-    readers = {"dump": ["flow"], "trace": ["replay", "replay_queue"], "age": ["pausing"]}
     for option, value in options.items():
-        if value is not None and names and set(readers[option]).isdisjoint(names):
-            wanted = " or ".join(readers[option])
+        if value is not None and names and set(_READERS[option]).isdisjoint(names):
+            wanted = " or ".join(_READERS[option])
             raise click.UsageError(f"--{option} requires the {wanted} benchmark")
+
+
+def _check_masters(names: tuple[str, ...], masters: tuple[Path, ...]) -> None:
+    if masters and (others := [name for name in names if name not in _READERS["master"]]):
+        raise click.UsageError(f"--master does not apply to the {others[0]} benchmark")
 
 
 def _check_part(names: tuple[str, ...], only: str | None) -> None:

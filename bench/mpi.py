@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Final
 
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.stats import Spread
 
 TARGET_PERCENT: Final = 2.0
 TIMEOUT_S: Final = 900.0
-# Debian's orted occasionally segfaults; such a run is repeated.
+# Debian's orted occasionally segfaults; such a run is repeated, and reported as an error.
 _CRASHED: Final = "exited with status 139"
 _TRIES: Final = 4
 _TIME: Final = re.compile(r"^HPL_time=(\S+)$", re.MULTILINE)
@@ -73,6 +73,7 @@ class Runs:
         self.name = name
         self.whole_s: list[float] = []
         self.solving_s: list[float] = []
+        self.crashes = 0
         self._argv = argv
 
     def once(self, running: Processes, directory: Path) -> None:
@@ -87,6 +88,7 @@ class Runs:
             except BenchFailed as error:
                 if not tries_left or _CRASHED not in str(error):
                     raise
+                self.crashes += 1
         elapsed_s = time.monotonic() - start_s
         text = output.read_text()
         matched = _TIME.search(text)
@@ -146,4 +148,5 @@ def result(plain: Runs, ours: Runs, size: int, ranks: int) -> Result:
             for each in (plain, ours)
         },
         notes=[f"{os.cpu_count()} cores; Open MPI ranks busy-wait"],
+        errors=count_errors("runs that crashed and were repeated", plain.crashes + ours.crashes),
     )

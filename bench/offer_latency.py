@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import grpc.aio
 
+from bench.kit.background import cancel_all
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
@@ -120,9 +121,7 @@ class Schedulers:
         return (time.perf_counter() - start_s) * 1e3, client, offer
 
     async def close(self) -> None:
-        for reader in self._readers:
-            reader.cancel()
-        await asyncio.gather(*self._readers, return_exceptions=True)
+        await cancel_all(self._readers)
 
 
 def run(quick: bool) -> Result:

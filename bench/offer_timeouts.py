@@ -15,6 +15,7 @@ from typing import Final
 
 import grpc.aio
 
+from bench.kit.background import cancel_all
 from bench.offer_latency import SLOT, Agent
 from bench.processes import processes
 from bench.report import Result, Row
@@ -103,9 +104,7 @@ async def measure(master: str, runs: int, seconds: float) -> list[Run]:
             one = await measure_run(master, seconds if number >= 0 else 1.0)
             if number >= 0:  # discard the warm-up run
                 results.append(one)
-        for each in working:
-            each.cancel()
-        await asyncio.gather(*working, return_exceptions=True)
+        await cancel_all(working)
         for agent in agents:
             await agent.unregister()
     return results
@@ -128,9 +127,7 @@ async def measure_run(master: str, seconds: float) -> Run:
             rates.append(sum(worker.launched for worker in workers) / seconds)
             if competitor != "silent":
                 rescinded += sum(worker.rescinded for worker in workers)
-            for reader in readers:
-                reader.cancel()
-            await asyncio.gather(*readers, return_exceptions=True)
+            await cancel_all(readers)
     alone, beside_silent, beside_prompt = rates
     return Run(alone, beside_silent, beside_prompt, rescinded)
 

@@ -106,6 +106,7 @@ class Processes:
         # The `mesos-py` command that starts daemons.
         self.command = [sys.executable, "-m", "mesos_py.cli"]
         self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
+        self._daemons: set[str] = set()
         # Resources that must outlive the processes.
         self._exit_stack = contextlib.ExitStack()
 
@@ -143,6 +144,7 @@ class Processes:
         argv += ["--ip", LOOPBACK, "--port", "0", "--http-port", "0", "--port-file", str(port_file)]
         argv += ["--work-dir", str(self.directory / name), "--log-level", "warning", *flags]
         process = self.start(name, argv)
+        self._daemons.add(name)
         return process, f"{LOOPBACK}:{self.wait_for(port_file, process, name)}"
 
     def wait_for(
@@ -195,6 +197,11 @@ class Processes:
         """Return the names of the processes that have ended without being stopped or killed."""
         return [name for name, process in self._running if process.poll() is not None]
 
+    def check_daemons(self) -> None:
+        """Raise BenchFailed if a master or an agent has ended without being stopped or killed."""
+        if ended := sorted(self._daemons.intersection(self.exited())):
+            raise BenchFailed(f"{', '.join(ended)} ended during the run:\n{self.describe()}")
+
     def describe(self) -> str:
         """Return the status and log tail of every process, and the host's memory and load.
 
@@ -242,6 +249,7 @@ def processes() -> Iterator[Processes]:
     running = Processes(directory)
     try:
         yield running
+        running.check_daemons()
     finally:
         running.stop_all()
         shutil.rmtree(directory, ignore_errors=True)

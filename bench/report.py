@@ -46,7 +46,8 @@ class Result:
     """The outcome of one benchmark.
 
     `aim` describes the target, `reached` summarizes the measurement in the same terms, and `met`
-    says whether the target was met.
+    says whether the target was met. `errors` lists what went wrong during the run, such as lost
+    tasks or failed requests. A result with errors is shown and saved, but the command fails.
     """
 
     name: str
@@ -58,6 +59,12 @@ class Result:
     parameters: dict[str, Any] = field(default_factory=dict)
     details: dict[str, Any] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def count_errors(what: str, count: float) -> list[str]:
+    """Return an entry for `Result.errors`, such as "lost tasks: 3", unless `count` is zero."""
+    return [f"{what}: {count:.0f}"] if count else []
 
 
 def machine() -> dict[str, Any]:
@@ -103,6 +110,8 @@ def show(result: Result, console: Console) -> None:
     console.print(f"{result.reached}; target: {result.aim}: {word}")
     for note in result.notes:
         console.print(note, style="dim", highlight=False)
+    for error in result.errors:
+        console.print(f"error: {error}", style="red", highlight=False, markup=False)
     console.print()
 
 

@@ -13,7 +13,7 @@ from bench import http
 from bench.console.tabs import FLOOR
 from bench.http.dashboard import DashboardLoad
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.stats import Spread
 
 MAX_PAGE_MS: Final = 1000.0
@@ -30,8 +30,6 @@ def run(quick: bool) -> Result:
     with processes() as running:
         found = http.measure_polled(running, load, "bench.console.load")
     pages = found["pages"]
-    if pages["failed"]:
-        raise BenchFailed(f"{pages['failed']} of {pages['requests']} requests of the tabs failed")
     rows = [
         Row(f"#/{route}", Spread.of(times), "ms", floor=route == FLOOR, digits=0)
         for route, times in pages["shown_ms"].items()
@@ -55,4 +53,5 @@ def run(quick: bool) -> Result:
         parameters=asdict(load),
         details=found,
         notes=[f"The tabs made {pages['requests']} requests."],
+        errors=count_errors("failed requests of the tabs", pages["failed"]),
     )

@@ -12,7 +12,7 @@ from bench.failover import apache_mesos, election
 from bench.failover.rounds import BaselinePair, MasterPair, Servers, measure
 from bench.failover.workload import Load
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row, step
+from bench.report import Result, Row, count_errors, step
 from bench.stats import Spread, mean_text
 
 SIZES: Final = (200, 1_000, 4_000)
@@ -56,6 +56,7 @@ def run(
         loads = [replace(load, rounds=0, cold_rounds=runs or 1) for load in loads]
     measured: list[Measurement] = []
     rows: list[Row] = []
+    errors: list[str] = []
     details: dict[str, Any] = {}
     for load in loads:
         name = f"{load.agents} agents"
@@ -65,14 +66,17 @@ def run(
         measured.append((load, rounds, baselines))
         rows += _rows(name, load, rounds, baselines)
         details[str(load.agents)] = {"rounds": rounds, "floors": baselines}
+        errors += _errors(name, rounds) + _errors(f"{name}, bare server", baselines)
         for command in masters:
             label = f"{name}, {command}"
             theirs = _measure(label, _masters(), load, command)
             rows += [*_rows(label, load, theirs, []), _cold_ratio(load, theirs, rounds)]
             details[label] = {"rounds": theirs}
+            errors += _errors(label, theirs)
     if program is not None:
-        rows += _compare_with_mesos(program, replace(MESOS_LOAD, rounds=loads[0].rounds), details)
-    return _result(measured, rows, details)
+        idle = replace(MESOS_LOAD, rounds=loads[0].rounds)
+        rows += _compare_with_mesos(program, idle, details, errors)
+    return _result(measured, rows, details, errors)
 
 
 @step
@@ -90,9 +94,13 @@ def _masters() -> Servers:
     return election.ZooKeeperMasters() if election.available() else MasterPair()
 
 
-def _compare_with_mesos(program: Path, load: Load, details: dict[str, Any]) -> list[Row]:
+def _compare_with_mesos(
+    program: Path, load: Load, details: dict[str, Any], errors: list[str]
+) -> list[Row]:
     with processes() as running:
-        ours = [x["flowing_s"] for x in measure(running, _masters(), load)]
+        rounds = measure(running, _masters(), load)
+    errors.extend(_errors(f"{load.agents} idle agents", rounds))
+    ours = [each["flowing_s"] for each in rounds]
     with processes() as running:
         theirs = apache_mesos.measure_mesos(
             program, running, election.SESSION_S, load.rounds, load.rest_s
@@ -104,7 +112,9 @@ def _compare_with_mesos(program: Path, load: Load, details: dict[str, Any]) -> l
     ]
 
 
-def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any]) -> Result:
+def _result(
+    measured: list[Measurement], rows: list[Row], details: dict[str, Any], errors: list[str]
+) -> Result:
     load = measured[-1][0]
     medians_s = {x.agents: _median_s(y[: x.rounds] or y) for x, y, _ in measured}
     # The recovery time targets apply only to rounds in which agents and frameworks were already
@@ -125,14 +135,16 @@ def _result(measured: list[Measurement], rows: list[Row], details: dict[str, Any
         reached=f"{_times(medians_s)}; {lost} unreachable",
         met=not lost and all(medians_s[size] < targets_s[size] for size in sizes),
         parameters={"loads": [asdict(load) for load, _, _ in measured]},
-        notes=[
-            f"{each.agents} agents: error during the run: {results['complaints'][0]}"
-            for each, rounds, _ in measured
-            for results in rounds
-            if results["complaints"]
-        ],
         details=details,
+        errors=errors,
     )
+
+
+def _errors(label: str, rounds: Rounds) -> list[str]:
+    lost = sum(each["lost_agents"] for each in rounds)
+    return count_errors(f"{label}: agents marked unreachable", lost) + [
+        f"{label}: {each['complaints'][0]}" for each in rounds if each["complaints"]
+    ]
 
 
 def _median_s(rounds: Rounds) -> float:

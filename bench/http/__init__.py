@@ -19,7 +19,7 @@ from bench.http.dashboard import DashboardLoad
 from bench.http.load import RateLoad
 from bench.http.transports import TRANSPORTS
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
-from bench.report import Result, Row, step
+from bench.report import Result, Row, count_errors, step
 from bench.stats import Spread, percentile
 from mesos_py.base.address import Address, parse_address
 
@@ -154,6 +154,7 @@ def result(rates: RateLoad, results: list[Any], polled: DashboardLoad, dashboard
         parameters={"rates": asdict(rates), "polled": asdict(polled)},
         details={"rates": results, "polled": dashboards},
         notes=notes,
+        errors=count_errors("failed dashboard requests", dashboards["pages"]["refused"]),
     )
 
 

@@ -125,8 +125,8 @@ class LoadGenerator:
 
     async def run(self) -> dict[str, Any]:
         polled = self.load
-        fill = await self._fill()
         world = World()
+        fill = await self._fill(World(errors=world.errors))
         agents = await self._register_agents(world, polled.agents, polled.probes, slots=1)
         probe = Probe(agents, polled.task_s)
         await probe.subscribe(self.http, Media.JSON, role=_PROBE)
@@ -149,11 +149,11 @@ class LoadGenerator:
         argv += ["--packed" if polled.packed else "--plain"]
         return start_piped(argv)
 
-    async def _fill(self) -> Scheduler:
+    async def _fill(self, world: World) -> Scheduler:
         """Register the background agents and fill them with tasks."""
         polled = self.load
         slots = polled.tasks_per_agent
-        await self._register_agents(World(), 0, polled.agents, slots)
+        await self._register_agents(world, 0, polled.agents, slots)
         fill = Scheduler(_FILLER, slots)
         fill.launching = True
         await fill.subscribe(self.http, Media.JSON, role=_FILLER)

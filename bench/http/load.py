@@ -118,7 +118,7 @@ class _LoadGenerator:
         await register(agents, self._servers["grpc"].address)
         await self._wait_registered(self._world)
         if "mesos" in self._servers:
-            world = World()
+            world = World(errors=self._world.errors)
             mesos = self._servers["mesos"].address
             await MesosAgents(world, count, slots, mesos, lambda: self._repeating).register()
             await self._wait_registered(world)

@@ -41,7 +41,7 @@ _BLOBS: Final = 2
 def run(quick: bool) -> Result:
     missing = ", ".join(tool for tool in TOOLS if shutil.which(tool) is None)
     if reason := docker.skip_reason() or (missing and f"needs {missing}"):
-        return Result("images", _TITLE, [], _AIM, reason, met=False)
+        return Result("images", _TITLE, [], _AIM, "not measured", met=False, errors=[reason])
 
     from tests.kit.agent.dockerd import PrivateDockerd
     from tests.kit.registry import Registry, busybox_layer

@@ -40,7 +40,7 @@ _TIMEOUT_S: Final = 1800.0
 def run(quick: bool) -> Result:
     missing = ", ".join(tool for tool in TOOLS if shutil.which(tool) is None)
     if reason := docker.skip_reason() or (missing and f"needs {missing}"):
-        return Result(_NAME, _TITLE, [], _AIM, reason, met=False)
+        return Result(_NAME, _TITLE, [], _AIM, "not measured", met=False, errors=[reason])
     files, rounds = (200, 1) if quick else (102_400, 5)
     samples = _measure(files, rounds)
     rows = [

@@ -14,7 +14,7 @@ from bench.jobs import launches, many, nomad, traffic
 from bench.jobs.common import TIMEOUT_S
 from bench.jobs.launches import MESOS_PY, NOMAD, NOMAD_WITHOUT_LOGS
 from bench.processes import processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.stats import Spread
 
 MIN_SPEEDUP: Final = {"service": 5, "batch": 20}
@@ -34,7 +34,9 @@ def run(quick: bool) -> Result:
         _add_traffic(result, quick)
         _add_many(result, *((5, 2.0) if quick else (1000, 60.0)))
     else:
-        _judge(result, "traffic and scale need ZooKeeper and HAProxy", False)
+        reason = "traffic and scale need ZooKeeper and HAProxy"
+        _judge(result, reason, False)
+        result.errors.append(reason)
     return result
 
 
@@ -84,7 +86,7 @@ def _add_traffic(result: Result, quick: bool) -> None:
         result.rows.append(
             Row(f"{name}: failed", failed, "requests", note=f"of {load.sent}", digits=0)
         )
-        result.notes += [f"{name}: {reason}" for reason in sorted(set(load.lost))]
+        result.errors += [f"{name}: {reason}" for reason in sorted(set(load.lost))]
     lost = result.details["failed_requests"] = sum(len(load.lost) for load in loads.values())
     _judge(result, f"{lost} failed requests", not lost)
 
@@ -110,6 +112,7 @@ def _add_many(result: Result, jobs: int, watch_s: float) -> None:
         result.rows.append(Row(label, Spread.of(found[name]), unit, name == "floor", digits=2))
     status_s, restarted, memory_mb = (max(found[each]) for each in ("list", "restarted", "memory"))
     result.details["restarted"] = restarted
+    result.errors += count_errors("tasks restarted by the failover", restarted)
     _judge(result, f"status within {status_s:.2f} s", status_s < MAX_STATUS_S)
     _judge(result, f"{restarted} restarts", not restarted)
     _judge(result, f"{memory_mb:.0f} MB", memory_mb < MAX_MEMORY_MB)

@@ -17,6 +17,7 @@ from bench.failover.election import ZooKeeperMasters
 from bench.failover.links import FailoverWorld, PeerGroup, follow_leader
 from bench.failover.workload import FailoverAgent
 from bench.jobs.common import SESSION_S, apply, leader_of, wait
+from bench.kit.background import cancel_all
 from bench.kit.http2 import allow_connections
 from bench.processes import BenchFailed, Processes, cpu_seconds
 from bench.report import step
@@ -72,14 +73,17 @@ async def _with_agents(url: str, count: int, slots: int, drive: Callable[[Failov
     tasks = [asyncio.create_task(link.run()) for link in links]
     tasks.append(asyncio.create_task(follow_leader(world.detector, links, lambda: None)))
     try:
-        return await asyncio.to_thread(drive, world)
+        result = await asyncio.to_thread(drive, world)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        for link in links:
-            link.abort()
-        await world.detector.close()
+        try:
+            await cancel_all(tasks)
+        finally:
+            for link in links:
+                link.abort()
+            await world.detector.close()
+    if world.errors:
+        raise BenchFailed(world.errors[0])
+    return result
 
 
 def _drive(

@@ -35,7 +35,10 @@ _APP: Final = {
 
 def run(quick: bool) -> Result:
     if not election.available():
-        return Result("marathon", "Marathon API", [], _AIM, "needs ZooKeeper", met=False)
+        errors = ["needs ZooKeeper"]
+        return Result(
+            "marathon", "Marathon API", [], _AIM, "not measured", met=False, errors=errors
+        )
     apps, samples = (5, 5) if quick else (1000, 300)
     with processes() as running:
         masters = election.ZooKeeperMasters(SESSION_S)

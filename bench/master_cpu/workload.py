@@ -84,7 +84,9 @@ class InstantFramework(Framework):
     failover_timeout_s = 60.0
 
     def on_task_failed(self, status: pb.TaskStatus) -> None:
-        """Ignore the failure; on a slow machine an offer can expire before it is accepted."""
+        """Report a failure, unless the offer expired, as it can on a slow machine."""
+        if status.reason != pb.TaskStatus.REASON_INVALID_OFFERS:
+            super().on_task_failed(status)
 
 
 class RecordedStream:

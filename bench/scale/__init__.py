@@ -110,9 +110,9 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
         met=p95_s < TARGET_S and busy >= TARGET_BUSY,
         parameters={"loads": [asdict(each) for each in loads], "front": options.front},
         details=details,
-        notes=failures
+        errors=failures
         + [
-            f"{label}: error during the run: {results['complaints'][0]}"
+            f"{label}: {results['complaints'][0]}"
             for label, results in details.items()
             if results["complaints"]
         ],

@@ -8,7 +8,7 @@ import time
 from typing import Final
 
 from bench.processes import processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.scheduling.cluster import CPUS, Cluster
 from bench.stats import Spread
 
@@ -50,6 +50,7 @@ def run(quick: bool, age_s: int | None = None, runs: int | None = None) -> Resul
         met=full.high <= MAX_START_S and not restarts,
         parameters={"age_s": age_s, "runs": runs},
         details={"starts_s": samples},
+        errors=count_errors("restarted tasks", restarts),
     )
 
 

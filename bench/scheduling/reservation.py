@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row, step
+from bench.report import Result, Row, count_errors, step
 from bench.scheduling.cluster import AGENTS, CPUS, Cluster
 from bench.stats import Spread
 
@@ -36,6 +36,7 @@ def run(quick: bool, runs: int | None = None) -> Result:
         reached=f"at most {delay.high:.2f} s, with {sum(kills)} kills",
         met=delay.high <= MAX_DELAY_S and not any(kills),
         parameters={"lead_s": lead_s, "runs": runs},
+        errors=count_errors("killed tasks", sum(kills)),
     )
 
 

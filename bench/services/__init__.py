@@ -13,7 +13,7 @@ from typing import Final
 
 from bench.jobs.common import wait
 from bench.processes import BenchFailed, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.services.site import Site, enter
 from bench.services.stack import PROGRAMS, Stack
 from bench.stats import Spread
@@ -45,6 +45,7 @@ def run(quick: bool) -> Result:
         f"at least {ratio:.0%} of the throughput; within {spread_s:.2f} s; "
         f"{lost} lost, and recovery within {recovery_s:.1f} s"
     )
+    result.errors += count_errors("lost connections", lost)
     is_fast = ratio >= MIN_THROUGHPUT and spread_s < MAX_SPREAD_S
     result.met = is_fast and not lost and recovery_s < MAX_RECOVERY_S
     return result

@@ -18,7 +18,7 @@ from dataclasses import asdict, dataclass
 from typing import Final
 
 from bench.processes import BenchFailed, Processes, processes
-from bench.report import Result, Row
+from bench.report import Result, Row, count_errors
 from bench.stats import Spread
 from bench.webfarm.load import Load
 from bench.webfarm.monitor import FarmMonitor, Sample, farm_argv
@@ -202,6 +202,10 @@ def _result(
             "retries": monitor.retries,
         },
         notes=["The load generator, balancer, servers and cluster share this machine."],
+        errors=[
+            *count_errors("lost requests", len(load.lost)),
+            *count_errors("port conflicts", in_use),
+        ],
     )
 
 

@@ -174,4 +174,4 @@ def test_scale_benchmark_compares_other_installations_and_reports_broken_ones():
     working, broken = Path(sys.executable).with_name("mesos-py"), Path("/bin/false")
     result = scale.run(True, scale.Options(masters=[broken, working]))
     assert result.details[f"200 agents, {working}"]["steady"]["launched"] > 0
-    assert result.notes[0].startswith(f"200 agents, {broken}: master did not become ready")
+    assert result.errors[0].startswith(f"200 agents, {broken}: master did not become ready")
