@@ -76,6 +76,7 @@ _READERS: Final = {
     "master": ("scale", "commands", "throughput", "submissions", "failover", "flow_latency"),
     "peer": ("failover", "scale"),
     "probes": ("scale",),
+    "rate": ("scale",),
     "sizes": ("scale", "failover"),
     "dump": ("flow",),
     "trace": ("replay", "replay_queue"),
@@ -114,6 +115,11 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
 )
 @click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
+@click.option(
+    "--rate",
+    type=click.IntRange(1),
+    help="Tasks per second on the full cluster; this sets the tasks' duration (scale).",
+)
 @click.option("--sizes", help="Comma-separated agent counts, such as 1000,5000 (scale, failover).")
 @click.option(
     "--front",
@@ -175,6 +181,7 @@ def main(
     peer: Path | None,
     masters: tuple[Path, ...],
     probes: int | None,
+    rate: int | None,
     sizes: str | None,
     front: str,
     tls: bool,
@@ -193,7 +200,9 @@ def main(
 
     The exit status is 1 if a run had errors, such as lost tasks. A missed target is not an error.
     """
-    _check_options(names, peer=peer, probes=probes, sizes=sizes, dump=dump, trace=trace, age=age)
+    _check_options(
+        names, peer=peer, probes=probes, rate=rate, sizes=sizes, dump=dump, trace=trace, age=age
+    )
     _check_masters(names, masters)
     if source is not None and names != ("gpu_packing",):
         raise click.UsageError("--source applies only to the gpu_packing benchmark")
@@ -227,7 +236,8 @@ def main(
         if name == "scale":
             from bench.scale import SIZES, Options
 
-            args = (quick, Options(counts or SIZES, front, peer, tls, masters, probes, runs or 1))
+            options = Options(counts or SIZES, front, peer, tls, masters, probes, runs or 1, rate)
+            args = (quick, options)
         elif name == "mapreduce":
             from bench import mapreduce
 

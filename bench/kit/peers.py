@@ -133,7 +133,8 @@ class Agent(Peer):
         self.id = ""
         self.name = f"host-{number}"
         self.slots = slots
-        self._port = 10_000 + number
+        # Ports may repeat, because the host names differ.
+        self._port = 10_000 + number % 50_000
 
     def resources(self) -> Resources:
         return Resources.of(cpus=self.slots, mem=128 * self.slots)

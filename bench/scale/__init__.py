@@ -1,14 +1,15 @@
 """Benchmark of a new framework's scheduling delay and the master's load on a full cluster.
 
 The following targets do not affect whether the benchmark passes. With 50,000 agents, the scheduling
-process uses at most 55% of release 0.3.0's CPU per task, and all processes together 85%. With
-10,000 agents, Apache Mesos uses 8 times as much CPU as all of the master's processes together.
+process uses at most 55% of release 0.3.0's CPU per task, and all processes together 85% of release
+0.4.0's. With 10,000 agents, Apache Mesos uses 8 times as much CPU as all of the master's processes.
 """
 
 from __future__ import annotations
 
 import itertools
 import json
+import os
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -61,10 +62,11 @@ class Options:
     masters: Sequence[Path] = ()
     probes: int | None = None
     runs: int = 1
+    # Tasks per second on the full cluster. By default, the rate grows with the cluster.
+    rate: int | None = None
 
 
-def run(quick: bool, overrides: Options | None = None) -> Result:
-    options = overrides if overrides is not None else Options()
+def _loads(quick: bool, options: Options) -> list[Load]:
     loads = [QUICK] if quick else [Load(agents=size) for size in options.sizes]
     if options.tls and options.peer is not None:
         raise BenchFailed("--peer cannot be combined with --tls")
@@ -72,6 +74,14 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
         loads = [replace(load, tls=True, together=1) for load in loads]
     if options.probes is not None:
         loads = [replace(load, probes=options.probes) for load in loads]
+    if options.rate is not None:
+        loads = [load.at_rate(options.rate) for load in loads]
+    return loads
+
+
+def run(quick: bool, overrides: Options | None = None) -> Result:
+    options = overrides if overrides is not None else Options()
+    loads = _loads(quick, options)
     others: dict[str, Callable[[Load], dict[str, Any]]] = {
         str(program): partial(measure, front=options.front, program=program)
         for program in options.masters
@@ -99,10 +109,10 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
     # Judge the benchmark by the worst run on the largest cluster.
     load = loads[-1]
     p95_s = max(percentile(_delays(load, each), 95) for each in largest)
-    busy = min(each["steady"]["running"] for each in largest) / (load.agents * load.slots)
+    busy = min(_busy(load, each) for each in largest)
     return Result(
         name="scale_tls" if options.tls else "scale",
-        title=f"scale: full clusters, {load.frameworks} frameworks, tasks of {load.task_s:g} s; "
+        title=f"scale: full clusters, {load.frameworks} frameworks, tasks of {load.task_s:.3g} s; "
         f"front {options.front}{', one TLS connection per agent' if options.tls else ''}",
         rows=rows,
         aim=f"p95 under {TARGET_S:g} s with {load.agents} agents, {TARGET_BUSY:.0%} busy",
@@ -110,6 +120,7 @@ def run(quick: bool, overrides: Options | None = None) -> Result:
         met=p95_s < TARGET_S and busy >= TARGET_BUSY,
         parameters={"loads": [asdict(each) for each in loads], "front": options.front},
         details=details,
+        notes=[_capacity(load, each) for each in largest],
         errors=failures
         + [
             f"{label}: {results['complaints'][0]}"
@@ -164,6 +175,25 @@ def _delays(load: Load, results: dict[str, Any]) -> list[float]:
     return [probe["finished"] - load.probe_s for probe in results["steady"]["probes"]]
 
 
+def _busy(load: Load, results: dict[str, Any]) -> float:
+    return float(results["steady"]["running"] / (load.agents * load.slots))
+
+
+def _capacity(load: Load, results: dict[str, Any]) -> str:
+    """Say whether the master sustained the load's task rate, and how close it was to its limit."""
+    steady, busy = results["steady"], _busy(load, results)
+    seconds, scheduling_s = steady["seconds"], steady["programs"]["main"]["cpu_s"]
+    cores = (steady["cpu_s"] + steady["generator_cpu_s"]) / seconds
+    return (
+        f"{load.agents} agents at {load.rate:.0f} tasks/s: "
+        f"{'sustained' if busy >= TARGET_BUSY else 'NOT sustained'}, "
+        f"with {steady['launched'] / seconds:.0f} launches/s and {busy:.1%} of the slots busy. "
+        f"The scheduling process used {scheduling_s / seconds:.0%} of the one core that limits it. "
+        f"The master used {steady['memory_bytes'] / 2**20:.0f} MB. "
+        f"The master and the load generator used {cores:.2f} of {os.cpu_count()} cores."
+    )
+
+
 def _task_cpu_s(results: dict[str, Any], program: str | None = None) -> float:
     """Return the master's CPU seconds per task, for one `program` or for all its processes."""
     steady = results["steady"]
@@ -189,7 +219,7 @@ def _rows(label: str, load: Load, results: dict[str, Any]) -> list[Row]:
     steady, registration, alone = results["steady"], results["registration"], results["alone"]
     seconds = steady["seconds"]
     messages = steady["to_master"] + steady["from_master"]
-    busy = steady["running"] / (load.agents * load.slots)
+    busy = _busy(load, results)
     spread = f"mean {mean_text(delays, 3)}, 95th {percentile(delays, 95):.3f}"
     return [
         _row(f"{label}: delay of a new framework's task", delays, "s", 3, note=spread),

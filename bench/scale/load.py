@@ -27,6 +27,7 @@ from bench.processes import (
     tree_memory_bytes,
     usage_by_program,
 )
+from bench.report import count_errors
 from bench.scale.mesos_links import AgentLink, SchedulerLink
 from bench.scale.workload import (
     PROBE_ROLE,
@@ -49,6 +50,12 @@ CONNECTING: Final = 16
 FIRST_AGENTS: Final = 1000
 # Fraction of slots that should be busy before probing starts.
 FULL: Final = 0.97
+# The master's counts of failures that agents and frameworks may not notice.
+ERROR_METRICS: Final = (
+    "master/step_failures",
+    "master/history_write_failures",
+    "master/history_records_dropped",
+)
 
 
 @click.command()
@@ -110,10 +117,11 @@ class LoadGenerator:
         results["cycles"] = [
             after - b for b, after in zip(before, await self._cycles(), strict=True)
         ]
-        results["longest_cycle_s"] = (await self._metrics()).get(
-            "master/allocation_longest_seconds"
-        )
-        results["complaints"] = self._world.errors
+        metrics = await self._metrics()
+        results["longest_cycle_s"] = metrics.get("master/allocation_longest_seconds")
+        results["complaints"] = self._world.errors + [
+            error for name in ERROR_METRICS for error in count_errors(name, metrics.get(name, 0))
+        ]
         for connection in self._connections:
             connection.close()
         return results

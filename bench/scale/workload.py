@@ -6,10 +6,11 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from bench.kit.peers import Agent, Framework, World
+from bench.processes import BenchFailed
 from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_RUNNING,
@@ -47,6 +48,25 @@ class Load:
     settle_s: float = 10.0
     register_within_s: float = 300.0
     probe_within_s: float = 60.0
+
+    @property
+    def rate(self) -> float:
+        """The tasks per second that keep every slot busy."""
+        return self.agents * self.slots / self.task_s
+
+    def at_rate(self, rate: int) -> Load:
+        """Return this load with the task durations at which a full cluster runs `rate` tasks/s."""
+        factor = self.rate / rate
+        # Many durations would otherwise be raised to MIN_TASK_S, which lowers the rate.
+        if self.task_s * factor < 2 * MIN_TASK_S:
+            most = math.floor(self.agents * self.slots / (2 * MIN_TASK_S))
+            raise BenchFailed(f"--rate must be at most {most} with {self.agents} agents")
+        return replace(
+            self,
+            task_s=self.task_s * factor,
+            task_sd_s=self.task_sd_s * factor,
+            fill_within_s=self.fill_within_s * max(1.0, factor),
+        )
 
 
 class TimerWheel:

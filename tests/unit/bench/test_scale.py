@@ -1,12 +1,14 @@
-"""The peers of `bench/scale`: many streams over one connection, and the timer wheel."""
+"""The scale benchmark's shared connections, timer wheel, task rate and verdict."""
 
 import asyncio
 import struct
 
 import pytest
 
+from bench import scale
 from bench.kit.http2 import Connection
-from bench.scale.workload import TICK_S, TimerWheel
+from bench.processes import BenchFailed
+from bench.scale.workload import TICK_S, Load, TimerWheel
 from master.api.http2 import frames as wire
 from master.api.http2.frames import frame
 from tests.unit.bench.test_failover import Receiver, Transport, message
@@ -74,3 +76,31 @@ async def test_timer_wheel_fires_due_callbacks_and_never_early(monkeypatch):
     await ended.wait()
     assert [what for what, _ in called] == ["a"]
     assert loop.time() - begun_s >= TICK_S
+
+
+def test_rate_scales_the_task_durations_and_the_time_to_fill():
+    load = Load(agents=90_000).at_rate(3000)
+    assert (load.rate, load.task_s, load.task_sd_s, load.fill_within_s) == (3000, 60, 20, 180)
+
+
+def test_rate_that_needs_too_short_tasks_is_refused():
+    with pytest.raises(BenchFailed, match="at most 1000 with 1000 agents"):
+        Load(agents=1000).at_rate(1001)
+
+
+@pytest.mark.parametrize(
+    ("running", "verdict", "errors"),
+    [(1990, "sustained", []), (1500, "NOT sustained", ["a probe timed out"])],
+)
+def test_result_says_whether_the_rate_was_sustained_and_lists_errors(
+    monkeypatch, running, verdict, errors
+):
+    steady = {"running": running, "seconds": 10, "launched": 1000, "probes": [{"finished": 10.1}]}
+    steady |= {"cpu_s": 6, "generator_cpu_s": 4, "memory_bytes": 0}
+    steady |= {"programs": {"main": {"cpu_s": 5}}}
+    monkeypatch.setattr(scale, "measure", lambda *args: {"steady": steady, "complaints": errors})
+    monkeypatch.setattr(scale, "_rows", lambda *args: [])
+    result = scale.run(False, scale.Options(sizes=[1000], rate=100))
+    assert result.notes[0].startswith(f"1000 agents at 100 tasks/s: {verdict},")
+    assert "scheduling process used 50%" in result.notes[0]
+    assert result.errors == [f"1000: {error}" for error in errors]
