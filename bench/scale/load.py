@@ -157,10 +157,12 @@ class LoadGenerator:
 
     async def _fill(self) -> dict[str, Any]:
         load, world = self._load, self._world
-        for number in range(load.frameworks):
+        # Connect first, because each connection takes long once offers keep this process busy.
+        connections = [await self._connect(agents=False) for _ in range(load.frameworks)]
+        for number, connection in enumerate(connections):
             role = f"role-{number % load.roles}"
             framework = SleepFramework(world, f"framework-{number}", role, load)
-            framework.subscribe(await self._connect(agents=False))
+            framework.subscribe(connection)
         full = FULL * load.agents * load.slots
         with contextlib.suppress(BenchFailed):  # measure even if the cluster never fills
             await self._until("a full cluster", lambda: world.running >= full, load.fill_within_s)
