@@ -32,10 +32,11 @@ from bench.scale.mesos_links import AgentLink, SchedulerLink
 from bench.scale.workload import (
     PROBE_ROLE,
     SEED,
+    Durations,
     Load,
     Probe,
     SleepAgent,
-    SleepFramework,
+    SteadyFramework,
     TimerWheel,
 )
 from mesos_py.base.address import parse_address
@@ -159,10 +160,9 @@ class LoadGenerator:
         load, world = self._load, self._world
         # Connect first, because each connection takes long once offers keep this process busy.
         connections = [await self._connect(agents=False) for _ in range(load.frameworks)]
+        durations = Durations(world, load)
         for number, connection in enumerate(connections):
-            role = f"role-{number % load.roles}"
-            framework = SleepFramework(world, f"framework-{number}", role, load)
-            framework.subscribe(connection)
+            SteadyFramework(world, number, load, durations).subscribe(connection)
         full = FULL * load.agents * load.slots
         with contextlib.suppress(BenchFailed):  # measure even if the cluster never fills
             await self._until("a full cluster", lambda: world.running >= full, load.fill_within_s)

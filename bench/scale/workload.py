@@ -135,6 +135,39 @@ class SleepFramework(Framework):
         return f"sleep {seconds:.2f}"
 
 
+class Durations:
+    """The source of task durations for all frameworks, which keeps the completion rate even.
+
+    A task that replaces a finished one gets a full duration. Any other task fills a new slot, and
+    gets a random part of a duration, as if the cluster had been running for a long time.
+    """
+
+    def __init__(self, world: World, load: Load) -> None:
+        self._world = world
+        self._load = load
+        self._replaced = 0
+
+    def next_s(self) -> float:
+        rng, mean_s, sd_s = self._world.rng, self._load.task_s, self._load.task_sd_s
+        seconds = max(MIN_TASK_S, rng.gauss(mean_s, sd_s))
+        if self._replaced < self._world.finished:
+            self._replaced += 1
+            return seconds
+        # Long tasks are more likely to be running at a given moment, which raises the mean.
+        return (seconds + sd_s**2 / mean_s) * rng.random()
+
+
+class SteadyFramework(SleepFramework):
+    """A framework that takes its task durations from a source that all frameworks share."""
+
+    def __init__(self, world: World, number: int, load: Load, durations: Durations) -> None:
+        super().__init__(world, f"framework-{number}", f"role-{number % load.roles}", load)
+        self._durations = durations
+
+    def next_command(self) -> str:
+        return f"sleep {self._durations.next_s():.2f}"
+
+
 class Probe(SleepFramework):
     """A framework that runs and times one task at a time."""
 

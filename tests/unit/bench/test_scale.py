@@ -2,13 +2,15 @@
 
 import asyncio
 import struct
+from collections import Counter
 
 import pytest
 
 from bench import scale
 from bench.kit.http2 import Connection
+from bench.kit.peers import World
 from bench.processes import BenchFailed
-from bench.scale.workload import TICK_S, Load, TimerWheel
+from bench.scale.workload import TICK_S, Durations, Load, TimerWheel
 from master.api.http2 import frames as wire
 from master.api.http2.frames import frame
 from tests.unit.bench.test_failover import Receiver, Transport, message
@@ -104,3 +106,16 @@ def test_result_says_whether_the_rate_was_sustained_and_lists_errors(
     assert result.notes[0].startswith(f"1000 agents at 100 tasks/s: {verdict},")
     assert "scheduling process used 50%" in result.notes[0]
     assert result.errors == [f"1000: {error}" for error in errors]
+
+
+def test_tasks_finish_at_an_even_rate_after_the_cluster_has_filled_slowly():
+    world, load, ends = World(), Load(agents=7500), Counter()
+    durations = Durations(world, load)
+    for second in range(100):
+        world.finished += ends[second]
+        free = load.agents * load.slots - (world.launched - world.finished)
+        for _ in range(min(free, 800)):
+            world.launched += 1
+            ends[second + max(1, round(durations.next_s()))] += 1
+    rates = [sum(ends[first + n] for n in range(10)) / 10 for first in range(40, 100, 10)]
+    assert rates == pytest.approx([load.rate] * 6, rel=0.05)
