@@ -126,8 +126,8 @@ class ChildLinks:
                 if (link := self.links.get(number)) is not None:
                     link.send(by_link.pop(number, []))
                     link.drain(frames.OK)
-            elif number in by_link:
-                by_link[number].append(ENTRY_HEADS.of(event))
+            elif (framed := by_link.get(number)) is not None:
+                framed.append(ENTRY_HEADS.of(event))
             else:
                 by_link[number] = [ENTRY_HEADS.of(event)]
         for number, framed in by_link.items():

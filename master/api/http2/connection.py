@@ -16,7 +16,7 @@ from master.api.http2 import frames, headers, limits, status
 from master.api.http2.flusher import Flusher
 from master.api.http2.frames import FRAME_BYTES, HEAD, HEAD_BYTES, Code, ProtocolError, frame
 from master.api.http2.limits import Budget
-from master.api.http2.stream import STREAM_WINDOW, Receiver, Stream
+from master.api.http2.stream import STREAM_WINDOW, Receiver, Stream, StreamTransport
 from master.api.runtime.fair_queue import FairQueue
 from mesos_py.base.address import Address
 from mesos_py.security.guard import peer_chain
@@ -60,7 +60,7 @@ class ConnectionListener(Protocol):
         ...
 
 
-class Connection(asyncio.Protocol):
+class Connection(StreamTransport):
     """An asyncio protocol that multiplexes gRPC streams over one HTTP/2 connection."""
 
     __slots__ = (
@@ -89,12 +89,7 @@ class Connection(asyncio.Protocol):
         "_unparsed",
         "_unread",
         "_waiting",
-        "certificate",
-        "control_budget",
-        "paused",
-        "peer",
         "streams",
-        "window",
     )
 
     def __init__(
@@ -110,7 +105,7 @@ class Connection(asyncio.Protocol):
         self._clock = clock
         self._transport: asyncio.Transport | None = None
         self.peer = ""
-        self.certificate: bytes | None = None
+        self.certificate = None
         self.streams: dict[int, Stream] = {}
         # Send window, and whether the socket's write buffer is full.
         self.window = frames.DEFAULT_WINDOW

@@ -52,10 +52,10 @@ class Budget:
 
     def __init__(self, what: str, burst: int, per_s: int, now_s: float) -> None:
         self._what = what
-        self._burst = burst
+        self._burst = float(burst)
         self._per_s = per_s
         self._refilled_s = now_s
-        self.tokens: float = burst
+        self.tokens = self._burst
 
     def spend(self, cost: int, now_s: float) -> None:
         """Deduct `cost`, and raise ProtocolError if the budget is overdrawn."""

@@ -46,11 +46,15 @@ class Receiver(Protocol):
         ...
 
 
-class StreamTransport(Protocol):
+class StreamTransport(asyncio.Protocol):
     """The connection interface that a stream uses.
 
     `window` is the connection's send window; `paused` is true while its write buffer is full.
+
+    This is a base class because compiled code accesses a `typing.Protocol`'s attributes by name.
     """
+
+    __slots__ = ("certificate", "control_budget", "paused", "peer", "window")
 
     peer: str
     # The verified client certificate, if any.
@@ -61,23 +65,23 @@ class StreamTransport(Protocol):
 
     def put(self, part: bytes) -> None:
         """Buffer bytes to be written at the end of this loop iteration."""
-        ...
+        raise NotImplementedError
 
     def put_headers(self, number: int, flags: int, block: bytes) -> None:
         """Buffer a complete header block."""
-        ...
+        raise NotImplementedError
 
     def wait(self, stream: Stream) -> None:
         """Register the stream to be woken when it can send again."""
-        ...
+        raise NotImplementedError
 
     def forget(self, stream: Stream) -> None:
         """Remove a closed stream."""
-        ...
+        raise NotImplementedError
 
     def add_pending(self, size: int) -> None:
         """Add `size`, which may be negative, to the input that awaits the scheduling process."""
-        ...
+        raise NotImplementedError
 
 
 class Stream:
