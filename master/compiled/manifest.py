@@ -29,7 +29,7 @@ MODULES: Final = frozenset(
         "master.allocator": "cycle holds roles sorter",
         "master.api": "stream_handler",
         "master.api.frontend": "channel child_links remote_links sockets",
-        "master.api.http2": "connection flusher handlers stream tls",
+        "master.api.http2": "connection flusher handlers limits stream tls",
         "master.api.runtime": "batch_encoding fair_queue leader_lease links shell",
         "master.core": "master scheduler_calls",
         "master.core.agents": "liveness",
