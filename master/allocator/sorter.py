@@ -18,7 +18,7 @@ and ranks idle frameworks whose filters keep expiring ahead of busy ones.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from operator import attrgetter, itemgetter
 from typing import Final, Literal, Protocol, TypeAlias
 
@@ -54,9 +54,9 @@ class Shares:
         self._totals = {
             name: total for name, total in totals.items() if total > 0 and name not in unfair
         }
-        self._scaled: dict[float, Mapping[str, float]] = {}
+        self._scaled: dict[float, dict[str, float]] = {}
 
-    def scaled(self, weight: float) -> Mapping[str, float]:
+    def scaled(self, weight: float) -> dict[str, float]:
         """Return the totals multiplied by `weight`.
 
         A weighted share then needs one division, which preserves ties for integer weights.
@@ -71,7 +71,7 @@ class Shares:
         return dominant(held, self.scaled(weight))
 
 
-def dominant(held: Mapping[str, int], totals: Mapping[str, float]) -> float:
+def dominant(held: Mapping[str, int], totals: dict[str, float]) -> float:
     share = 0.0
     if held:
         for name, total in totals.items():
@@ -96,7 +96,7 @@ class Node:
         role: Role,
         parent: Node | None,
         held: Mapping[str, int],
-        totals: Mapping[str, float],
+        totals: dict[str, float],
         level: int,
         tie: Tie,
     ) -> None:
@@ -112,13 +112,13 @@ class Node:
         self.share = share = dominant(held, totals)
         self.key: Key = (level, share, tie[0], tie[1], tie[2])
 
-    def charge(self, granted: Iterable[tuple[str, int]], number: int) -> None:
+    def charge(self, granted: dict[str, int], number: int) -> None:
         # Copy on write: the mapping belongs to the view.
         held = self._own
         if held is None:
             held = self._own = dict(self._held)
         share, totals = self.share, self._totals
-        for name, milli in granted:
+        for name, milli in granted.items():
             held[name] = amount = held.get(name, 0) + milli
             if name in totals and (fraction := amount / totals[name]) > share:
                 share = fraction
@@ -220,7 +220,7 @@ class DrfSorter:
     def charge(self, contender: Contender, granted: Resources) -> None:
         """Add a grant to the shares of the framework and its roles, and re-sort them."""
         self._number = number = self._number + 1
-        scalars = granted.plain.scalars.items()
+        scalars = granted.plain.scalars
         node = self._leaves.get(contender) or self._leaf(contender)
         while node is not None and node.parent is not None:
             siblings = node.parent.children or []

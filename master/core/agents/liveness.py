@@ -46,9 +46,10 @@ def send_pings(c: Cluster, _: str, now: Now) -> None:
     next_s = now_s + c.options.agent_ping_s
     try:
         while pings and pings[agent_id := next(iter(pings))] <= now_s:
-            del pings[agent_id]
-            if _ping(c, agent_id, now):
-                pings[agent_id] = next_s
+            pings[agent_id] = next_s
+            pings.move_to_end(agent_id)
+            if not _ping(c, agent_id, now):
+                pings.pop(agent_id, None)
     finally:
         if pings:
             c.timers.set(_PINGS, pings[next(iter(pings))])

@@ -544,8 +544,9 @@ class Ledger:
         if not resources.scalars:
             return
         key, scalars = _pair(owner), resources.plain.scalars
-        for amounts in self._accounts.get(key) or self._open_accounts(key):
-            for name, milli in scalars.items():
+        accounts = self._accounts.get(key) or self._open_accounts(key)
+        for name, milli in scalars.items():
+            for amounts in accounts:
                 amounts[name] = amounts.get(name, 0) + milli
         if row.long is not None and not owner.short:
             _add(row.long, resources)
@@ -555,8 +556,8 @@ class Ledger:
             return
         key, scalars = _pair(owner), resources.plain.scalars
         accounts = self._accounts[key]
-        for amounts in accounts:
-            for name, milli in scalars.items():
+        for name, milli in scalars.items():
+            for amounts in accounts:
                 if left := amounts[name] - milli:
                     amounts[name] = left
                 else:
