@@ -73,7 +73,7 @@ BENCHES: Final = {
 }
 # Option -> the benchmarks that read it.
 _READERS: Final = {
-    "master": ("scale", "commands", "throughput", "submissions", "failover", "flow_latency"),
+    "master": ("scale", "commands", "throughput", "failover", "flow_latency"),
     "peer": ("failover", "scale"),
     "probes": ("scale",),
     "rate": ("scale",),
@@ -222,7 +222,6 @@ def main(
             "failover": (peer, tls, counts, runs, masters, only == "cold"),
             "commands": (masters,),
             "throughput": (masters,),
-            "submissions": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
             "flow_latency": (front, masters),
