@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import http.client
 import itertools
-import ssl
 import time
 from typing import Final
 
@@ -48,10 +47,9 @@ class Cluster:
         self.client.wait(self.client.submit(_SMALL).number)
         self._numbers = itertools.count()
         self._http_port = int(port_file.read_text())
-        self._tls = ssl.create_default_context(cafile=master.framework_identity / "ca.pem")
-        self._tls.load_cert_chain(
-            *(master.framework_identity / f"{e}.pem" for e in ("cert", "key"))
-        )
+        tls = identity.tls()
+        assert tls is not None
+        self._tls = tls.client_context
 
     def _submit(self) -> int:
         # A job with its own name, as from `run --detach`, stays in the job list after its end.
