@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
+import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from mesos_py.base.address import Address
 from mesos_py.election.leader_client import LeaderClient
+from mesos_py.errors import MasterUnreachable, NotLeader
 from mesos_py.model.job_calls import Call, Reply
 from mesos_py.security.identity import Identity
 from mesos_py.transport import json_calls
 from mesos_py.transport.json_connection import JsonConnection, NotServed
+from mesos_py.transport.wire_errors import TIMED_OUT
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -115,6 +119,27 @@ class JsonClient(LeaderClient):
             return over_grpc(client)
         finally:
             self._leader = client._leader
+
+    def _search(self, send: Callable[[Address, float], T]) -> T:
+        """Find the leader. A slow address gets the time that the refusing addresses left."""
+        end_s, slow = time.monotonic() + self._capped(self.timeout_s), list[Address]()
+
+        def noting_timeouts(address: Address, timeout_s: float) -> T:
+            try:
+                return send(address, timeout_s)
+            except MasterUnreachable as error:
+                if TIMED_OUT in error.message:
+                    slow.append(address)
+                raise
+
+        try:
+            return super()._search(noting_timeouts)
+        except MasterUnreachable:
+            if slow and not self._electing and (left_s := end_s - time.monotonic()) > 0:
+                with contextlib.suppress(MasterUnreachable, NotLeader):
+                    response, self._leader = send(slow[0], left_s), slow[0]
+                    return response
+            raise
 
     def _probe(self, address: Address, timeout_s: float) -> None:
         self._execute(PROBE, address, timeout_s)

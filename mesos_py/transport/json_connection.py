@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from mesos_py.base.address import Address
 from mesos_py.errors import InternalError, InvalidValue, MasterUnreachable
 from mesos_py.transport import json_calls
-from mesos_py.transport.wire_errors import decode_error
+from mesos_py.transport.wire_errors import TIMED_OUT, decode_error
 
 if TYPE_CHECKING:
     from mesos_py.security.identity import Identity
@@ -87,7 +87,7 @@ class JsonConnection:
             self.close()
             reason = getattr(error, "strerror", None) or "Socket closed"
             if isinstance(error, TimeoutError):
-                raise MasterUnreachable(f"{peer} did not respond in time", address=peer) from error
+                raise MasterUnreachable(f"{peer} {TIMED_OUT}", address=peer) from error
             if is_reused or isinstance(error, ConnectionRefusedError):
                 raise MasterUnreachable(f"cannot reach {peer}: {reason}", address=peer) from error
             raise NotServed(address) from error
@@ -149,7 +149,9 @@ class JsonConnection:
 def _connect(address: Address, end_s: float) -> socket.socket:
     """Connect to the first of a host's IP addresses that accepts. Raises OSError or NotServed."""
     # A host name is ASCII. Passing it as bytes avoids loading the IDNA codec.
-    *others, last = socket.getaddrinfo(address.host.encode(), address.port, type=socket.SOCK_STREAM)
+    # As in gRPC, localhost means both loopback addresses, whatever /etc/hosts says.
+    host = None if address.host == "localhost" else address.host.encode()
+    *others, last = socket.getaddrinfo(host, address.port, type=socket.SOCK_STREAM)
     for each in others:
         try:
             limit_s = min(_NEXT_ADDRESS_S, _left_s(end_s))

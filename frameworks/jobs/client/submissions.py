@@ -261,10 +261,11 @@ class SubmissionCalls(DefinitionCalls):
         return self._act(number, "cancel", indices, grace=grace_s)
 
     def cancel_many(
-        self, targets: Mapping[int, Indices], *, grace_s: float | None = None
+        self, targets: Mapping[int, Indices] | Iterable[int], *, grace_s: float | None = None
     ) -> dict[int, int | MesosPyError]:
         """Cancel indices of several submissions in order, with one request per 1,000 submissions.
 
+        `targets` has the submissions' numbers, or maps each number to its indices.
         Return, by submission number, the count of cancelled indices or the master's refusal.
         """
         return self._act_on_many(targets, "cancel", grace=grace_s)
@@ -334,7 +335,7 @@ class SubmissionCalls(DefinitionCalls):
         return self._act(number, "signal", indices, signal=signal)
 
     def signal_many(
-        self, targets: Mapping[int, Indices], signal: str | int
+        self, targets: Mapping[int, Indices] | Iterable[int], signal: str | int
     ) -> dict[int, int | MesosPyError]:
         """Signal indices of several submissions. The result is like that of `cancel_many`."""
         return self._act_on_many(targets, "signal", signal=signal)
@@ -365,8 +366,10 @@ class SubmissionCalls(DefinitionCalls):
         return int(self._call("POST", f"/{number}:{action}", body=body)["count"])
 
     def _act_on_many(
-        self, targets: Mapping[int, Indices], action: str, **body: object
+        self, targets: Mapping[int, Indices] | Iterable[int], action: str, **body: object
     ) -> dict[int, int | MesosPyError]:
+        if not isinstance(targets, Mapping):
+            targets = dict.fromkeys(targets)
         texts = {
             number: None if e is None else str(e) if isinstance(e, int | str) else _ranges(e) or ()
             for number, e in targets.items()

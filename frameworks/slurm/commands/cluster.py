@@ -19,6 +19,7 @@ from frameworks.slurm.core.nodes import GPU_OPTIONS, Node, Size
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.values import is_number
 from mesos_py.errors import Unavailable
+from mesos_py.transport.wire_errors import TIMED_OUT
 
 T = TypeVar("T")
 
@@ -63,13 +64,18 @@ def session(
     restarts. This function therefore retries the first call. Raises Unavailable.
     """
     connect = JobClient.for_own_submission if _is_own(ids) else JobClient
-    end_s = time.monotonic() + (_REFUSED_CHANGE_S if changes else _QUERY_S)
+    # Silence gRPC's native logging. `putenv` leaves out `os.environ`, which sbatch exports.
+    os.putenv("GRPC_VERBOSITY", os.environ.get("GRPC_VERBOSITY", "NONE"))
+    began_s = time.monotonic()
+    end_s = began_s + (_REFUSED_CHANGE_S if changes else _QUERY_S)
     while True:
         left_s = _CHANGE_S if changes else max(_RETRY_S, end_s - time.monotonic())
         with connect(deadline_s=left_s, election_timeout_s=left_s) as client:
             try:
                 result = first_call(client)
-            except Unavailable:
+            except Unavailable as error:
+                if changes and TIMED_OUT in error.message:
+                    end_s = began_s + _CHANGE_S
                 if time.monotonic() + 2 * _RETRY_S >= end_s:
                     raise
             else:

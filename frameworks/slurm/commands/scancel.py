@@ -9,11 +9,12 @@ from frameworks.slurm.commands.console import complain
 from frameworks.slurm.core import defaults, job_ids, jobs, ranges, signals
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
+from frameworks.slurm.node.host import write_all
 from mesos_py.errors import Forbidden, NotFound
 
 PARSER = Parser(
     "s,signal= b,batch f,full Q,quiet u,user= me n,name,jobname= t,state+ p,partition= A,account= "
-    "w,nodelist= M,clusters="
+    "w,nodelist= M,clusters= v,verbose"
 )
 USAGE = "[OPTIONS] [JOB_ID[_TASK_ID]...]"
 
@@ -57,6 +58,9 @@ def run(options: Options, operands: list[str]) -> int:
             errors.append(f"{number}: {result}")
         elif carrier is not None and not result and ids and "quiet" not in options:
             errors.append(f"{number}: Job is not running")
+        elif result and "verbose" in options:
+            verb = "Terminating" if carrier is None else "Signaling"
+            write_all(2, f"scancel: {verb} job {number}\n".encode())
     if "quiet" not in options:
         unknown = (each for each in ids or () if not job_ids.resolve(each, listing.submissions))
         errors += [f"{each.text}: Invalid job id specified" for each in unknown]

@@ -1,22 +1,26 @@
 """The daily commands and their JSON calls, against a plain and a secure master."""
 
 import http.client
+import itertools
+import socket
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
-from unittest.mock import create_autospec
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
 from frameworks.jobs.client import JobClient
+from frameworks.slurm.commands import cluster as slurm_cluster
 from frameworks.slurm.commands import scancel
 from mesos_py.base.address import parse_address
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MasterUnreachable, MesosPyError
 from mesos_py.json_client import JsonClient
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.transport import json_calls
-from mesos_py.transport.json_connection import JsonConnection
+from mesos_py.transport.json_connection import JsonConnection, _connect
 from tests.kit.cluster import Cluster
 from tests.kit.local import environment
 from tests.kit.security import SecureCluster
@@ -153,7 +157,7 @@ def test_large_queue_arrives_as_protobuf_with_the_same_entries(secure):
             client.queue()["entries"]
             == json_calls.with_all_fields(client.grpc().queue())["entries"]
         )
-        jobs.cancel_many(dict.fromkeys(numbers))
+        assert jobs.cancel_many(numbers) == dict.fromkeys(numbers, 1)
 
 
 @pytest.mark.parametrize("case", ["wrong token", "untrusted master", "HTTP port", "closed port"])
@@ -210,3 +214,41 @@ def test_client_uses_grpc_with_a_master_that_lacks_json_calls(tmp_path, kind):
         JobClient(cluster.address, cluster.operator.identity) as client,
     ):
         assert (client.jobs(), client.agents(sample=1), client.expected_starts()) == ([], [], {})
+
+
+def test_verbose_scancel_names_each_cancelled_job(client, capfd):
+    number = client.submit(JOB, hold=True).number
+    assert scancel.run(*scancel.PARSER.parse(["--verbose", str(number)])) == 0
+    assert capfd.readouterr().err == f"scancel: Terminating job {number}\n"
+
+
+def test_slow_master_gets_the_time_that_refusing_addresses_left(plain, monkeypatch):
+    post = JsonConnection.post
+
+    def needs_half_of_the_timeout(self, address, path, content, timeout_s):
+        if str(address) == plain.address and timeout_s < 1500:
+            raise MasterUnreachable(f"{address} did not respond in time")
+        return post(self, address, path, content, timeout_s)
+
+    monkeypatch.setattr(JsonConnection, "post", needs_half_of_the_timeout)
+    with JsonClient(f"{plain.address},127.0.0.1:1,127.0.0.1:2", timeout_s=3000) as client:
+        assert str(client.leader()) == plain.address
+
+
+@pytest.mark.parametrize(("why", "tries"), [("did not respond in time", 6), ("refused", 2)])
+def test_slurm_change_waits_longer_for_a_hung_master_than_for_none(monkeypatch, why, tries):
+    monkeypatch.setattr(slurm_cluster, "time", Mock(monotonic=itertools.count(0, 10).__next__))
+    call = Mock(side_effect=MasterUnreachable(why))
+    with pytest.raises(MasterUnreachable), slurm_cluster.session(call):
+        pass
+    assert call.call_count == tries
+
+
+@pytest.mark.parametrize(
+    ("ip", "family"), [("127.0.0.1", socket.AF_INET), ("::1", socket.AF_INET6)]
+)
+def test_localhost_reaches_either_loopback_address(ip, family):
+    with socket.create_server((ip, 0), family=family) as server:
+        address = parse_address(f"localhost:{server.getsockname()[1]}")
+        with _connect(address, time.monotonic() + LIMIT_S) as opened:
+            assert opened.getpeername()[0] == ip

@@ -192,6 +192,7 @@ def _check_contents(version: Version, limit: int) -> None:
             raise InvalidValue(f"secrets.files.{path}", "***", "must be base64") from None
     if (size := len(encode(version))) > limit:
         text = f"job: {size} bytes: a definition with its secrets may have at most {limit}"
+        text += ", including any batch script and environment in encoded form"
         raise TooLarge(text, field="job", value=size, limit=limit)
 
 
