@@ -214,6 +214,7 @@ class ExecutorModel(Model):
         self._busy: dict[str, float] = {}
         # The agent ID of each busy executor that the master is revoking.
         self._leaving: dict[str, str] = {}
+        self._exiting: dict[str, pb.TaskInfo] = {}
         self._framework.on_asked_back = self._on_asked_back
 
     def submit(self, job: Job) -> None:
@@ -254,7 +255,13 @@ class ExecutorModel(Model):
         del self._idle[executor]
         # Defer the kill, because its status update is delivered synchronously and would interrupt
         # the caller.
-        self._loop.at(_on_grid(self._loop.now_s), self._framework.kill, self.held.pop(executor))
+        self._exiting[executor] = self.held.pop(executor)
+        self._loop.at(_on_grid(self._loop.now_s), self._kill, executor)
+
+    def _kill(self, executor: str) -> None:
+        # The master may have revoked the executor in the meantime.
+        if executor in self._exiting:
+            self._framework.kill(self._exiting[executor])
 
     def _on_offers(self) -> None:
         for offer in list(self._framework.offers.values()):
@@ -290,6 +297,7 @@ class ExecutorModel(Model):
 
     def _on_killed(self, task_id: str) -> None:
         self.held.pop(task_id, None)
+        self._exiting.pop(task_id, None)
         self._idle.pop(task_id, None)
         self._leaving.pop(task_id, None)
         if self._progress and task_id in self._busy:

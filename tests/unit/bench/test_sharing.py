@@ -212,3 +212,8 @@ def test_reusing_static_partitions_between_seeds_gives_the_result_of_separate_si
         separate = simulated.compare(workloads, 2)
         assert reused.static.jobs == separate.static.jobs
         assert reused.allocated_percent("cpus") == separate.allocated_percent("cpus")
+
+
+def test_simulated_executor_that_leaves_just_before_its_deadline_is_killed_once():
+    workloads = [workload(ALS, (0, ((15.9,) * 8,))), workload(LARGE, (10, ((10,) * 2,)))]
+    assert simulated.simulate(workloads, 1, shared=True).jobs[LARGE] == [(10, 26)]
