@@ -317,6 +317,8 @@ class GangModel(Model):
         self._timed: set[str] = set()
         self._released: set[str] = set()
         self._refused = False
+        # The cycle that makes an offer may also rescind a held one, so read all its events first.
+        self._framework.on_offers = lambda: self._loop.after(0, lambda _: self._on_offers(), None)
 
     def submit(self, job: Job) -> None:
         self._queue.append(job)
