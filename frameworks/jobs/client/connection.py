@@ -137,7 +137,7 @@ class Connection:
 
     @property
     def _operator(self) -> OperatorClient:
-        """The gRPC client. Get it anew for each call, so that the current deadline applies."""
+        """The gRPC client. Get it again for each call, so that the current deadline applies."""
         return self._calls.grpc()
 
     @contextlib.contextmanager
