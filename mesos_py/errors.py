@@ -27,6 +27,9 @@ MesosPyError
 
 from __future__ import annotations
 
+# The part of an Unavailable error's message that tells a hung peer from a refused connection.
+TIMED_OUT = "did not respond in time"
+
 
 class MesosPyError(Exception):
     """Base class of all mesos-py exceptions.

@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from mesos_py.base.address import Address
 from mesos_py.election.leader_client import LeaderClient
-from mesos_py.errors import MasterUnreachable, NotLeader
+from mesos_py.errors import TIMED_OUT, MasterUnreachable, NotLeader
 from mesos_py.model.job_calls import Call, Reply
 from mesos_py.security.identity import Identity
 from mesos_py.transport import json_calls
 from mesos_py.transport.json_connection import JsonConnection, NotServed
-from mesos_py.transport.wire_errors import TIMED_OUT
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient

@@ -13,9 +13,9 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address
-from mesos_py.errors import InternalError, InvalidValue, MasterUnreachable
+from mesos_py.errors import TIMED_OUT, InternalError, InvalidValue, MasterUnreachable
 from mesos_py.transport import json_calls
-from mesos_py.transport.wire_errors import TIMED_OUT, decode_error
+from mesos_py.transport.wire_errors import decode_error
 
 if TYPE_CHECKING:
     from mesos_py.security.identity import Identity

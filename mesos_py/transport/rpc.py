@@ -18,7 +18,7 @@ from mesos_py import errors
 from mesos_py.base.address import Address, parse_address
 from mesos_py.security.tls import tls_errors
 from mesos_py.transport.outbox import Outbox
-from mesos_py.transport.wire_errors import TIMED_OUT, TLS_REJECTED, decode_error, parts_of
+from mesos_py.transport.wire_errors import TLS_REJECTED, decode_error, parts_of
 from mesos_py.version import VERSION
 
 if TYPE_CHECKING:
@@ -408,7 +408,7 @@ def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.M
                 f"cannot reach {peer}: {_connect_failure(message)}", address=peer
             )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            return errors.Unavailable(f"{peer} {TIMED_OUT}", address=peer)
+            return errors.Unavailable(f"{peer} {errors.TIMED_OUT}", address=peer)
         case grpc.StatusCode.CANCELLED:
             return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
         # WRITE_FAILED is generated locally and not by the peer; see `PeerStatus`.

@@ -11,7 +11,6 @@ TLS_REJECTED: Final = (
     "it rejected the TLS connection; gRPC needs a client certificate from an authority "
     "that the server trusts, and a token is not enough (see MESOS_PY_IDENTITY)"
 )
-TIMED_OUT: Final = "did not respond in time"
 
 # Constructor arguments of the error classes that do not take a plain message.
 _PARTS: Final[dict[type[errors.MesosPyError], tuple[str, ...]]] = {

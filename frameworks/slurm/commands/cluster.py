@@ -18,8 +18,7 @@ from frameworks.slurm.core.job_ids import JobId
 from frameworks.slurm.core.nodes import GPU_OPTIONS, Node, Size
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.values import is_number
-from mesos_py.errors import Unavailable
-from mesos_py.transport.wire_errors import TIMED_OUT
+from mesos_py.errors import TIMED_OUT, Unavailable
 
 T = TypeVar("T")
 
