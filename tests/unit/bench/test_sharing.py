@@ -217,3 +217,17 @@ def test_reusing_static_partitions_between_seeds_gives_the_result_of_separate_si
 def test_simulated_executor_that_leaves_just_before_its_deadline_is_killed_once():
     workloads = [workload(ALS, (0, ((15.9,) * 8,))), workload(LARGE, (10, ((10,) * 2,)))]
     assert simulated.simulate(workloads, 1, shared=True).jobs[LARGE] == [(10, 26)]
+
+
+def test_simulated_gang_does_not_accept_an_offer_that_the_same_cycle_rescinds():
+    def stage(seconds):
+        return (tuple(map(int, seconds)),)
+
+    workloads = [
+        workload(LARGE, (11, stage("424413131214434333")), (11, stage("21324122244314331121442"))),
+        workload(ALS, (9, stage("14133")), (2, stage("12224")), serial=True),
+        workload(FACEBOOK, (10, stage("11"))),
+        workload(MPI, (10, stage("11")), (8, stage("44"))),
+    ]
+    spans = simulated.simulate(workloads, 2, shared=True).jobs[MPI]
+    assert [submitted_s for submitted_s, _ in spans] == [10, 18]
