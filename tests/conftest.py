@@ -8,6 +8,7 @@ import shutil
 import signal
 import threading
 import time
+import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from pathlib import Path
 from typing import NoReturn
@@ -16,6 +17,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from mesos_py.telemetry import logs
+from mesos_py.transport.json_connection import JsonConnection
 from tests.kit import forkserver, targets, transports
 
 CI = os.environ.get("CI") == "true"
@@ -209,13 +211,28 @@ def lacking() -> Callable[[str], NoReturn]:
 GRACE = 30.0
 
 
+@pytest.fixture(scope="session", autouse=True)
+def json_connections() -> Iterator[weakref.WeakSet[JsonConnection]]:
+    """Track the connections of all clients, so that the leak check knows who owns a socket."""
+    live, create = weakref.WeakSet[JsonConnection](), JsonConnection.__init__
+
+    def create_and_track(self, identity):
+        create(self, identity)
+        live.add(self)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(JsonConnection, "__init__", create_and_track)
+        yield live
+
+
 # These run twice per test, so they avoid the slower pathlib.
 
 
-def _open_files() -> set[str]:
-    """List open descriptors as "7 -> target", except gRPC's process-wide pollers."""
+def _open_files(shared: list[JsonConnection]) -> set[str]:
+    """List open descriptors as "7 -> target", except gRPC's pollers and the `shared` sockets."""
     found = set()
-    for name in os.listdir("/proc/self/fd"):  # noqa: PTH208
+    sockets = {str(opened.fileno()) for each in shared if (opened := each._socket)}
+    for name in set(os.listdir("/proc/self/fd")) - sockets:  # noqa: PTH208
         try:
             target = os.readlink(f"/proc/self/fd/{name}")  # noqa: PTH115
         except FileNotFoundError:
@@ -286,8 +303,16 @@ def _still_there(probes: dict[str, Callable[[], set[str]]], before: dict[str, se
 
 
 @pytest.fixture(autouse=True)
-def leak_check(request: pytest.FixtureRequest) -> Iterator[None]:
-    probes = {"threads": _threads, "child processes": _children, "open files": _open_files}
+def leak_check(
+    request: pytest.FixtureRequest, json_connections: weakref.WeakSet[JsonConnection]
+) -> Iterator[None]:
+    # A client of a wider fixture replaces its idle socket in whichever test uses the client next.
+    shared = list(json_connections)
+    probes = {
+        "threads": _threads,
+        "child processes": _children,
+        "open files": lambda: _open_files(shared),
+    }
     if not request.node.nodeid.startswith(("tests/unit/", "tests/property/")):  # no daemons there
         base: Path = request.getfixturevalue("tmp_path_factory").getbasetemp()
         probes["stray processes"] = lambda: _strays(base)

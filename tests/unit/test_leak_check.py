@@ -10,8 +10,11 @@ import pytest
 CONFTEST = Path(__file__).parents[1] / "conftest.py"
 
 TESTS = """
-import asyncio, os, subprocess, threading, time
+import asyncio, contextlib, os, socket, subprocess, threading, time
 import pytest
+from mesos_py.base.address import Address
+from mesos_py.security.identity import Identity
+from mesos_py.transport.json_connection import JsonConnection
 
 held = []
 
@@ -46,6 +49,22 @@ def shell(tmp_path_factory):
 def test_exec(shell):
     shell.stdin.write(b"go\\nechoed\\n")
     assert shell.stdout.readline() == b"echoed\\n"
+
+def connect(connection):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        connection._open(Address(*server.getsockname()), None, time.monotonic() + 600)
+    return connection
+
+@pytest.fixture(scope="module")
+def shared():
+    with contextlib.closing(connect(JsonConnection(Identity()))) as connection:
+        yield connection
+
+def test_shared_client(shared):
+    connect(shared)
+
+def test_own_client(shared):
+    held.append(connect(JsonConnection(Identity())))
 
 @pytest.mark.needs("no-such-tool", "sh")
 def test_tool():
@@ -94,6 +113,7 @@ def test_leak_check_reports_leaked_tasks_files_processes_and_threads(folder):
         "test_child",
         "test_stray",
         "test_thread",
+        "test_own_client",
     }
     for words in (
         "tasks left behind",
@@ -103,7 +123,7 @@ def test_leak_check_reports_leaked_tasks_files_processes_and_threads(folder):
         "threads: ",
     ):
         assert words in output
-    assert {"test_clean", "test_exec"} <= _outcomes(output, "PASSED")
+    assert {"test_clean", "test_exec", "test_shared_client"} <= _outcomes(output, "PASSED")
     assert "needs no-such-tool\n" in output
     assert "needs a moon\n" in output
     assert _outcomes(output, "FAILED") == set()
