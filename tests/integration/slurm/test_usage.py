@@ -113,7 +113,10 @@ def test_task_that_ends_while_its_agent_is_down_has_its_usage(site):
 
 
 def test_sampled_peak_of_two_processes_survives_an_agent_restart(site):
-    number = site.submit(f"{USE} end | {USE} end")
+    number = site.submit(f"mkdir second; cp use.py second; {USE} end | (cd second; {USE} ../end)")
+    # Sample only the full size, because growth of less than 5% causes no further checkpoint.
+    site.wait_for("used")
+    site.wait_for("second/used")
     until(lambda: any((e.peak_memory or 0) > 200 * MB for e in site.client.usage(number).values()))
     site.result(site.submit("true"))  # Make the agent write its checkpoint.
     site.agent.kill()
