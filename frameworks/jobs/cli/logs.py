@@ -16,7 +16,7 @@ from frameworks.jobs.cli import display, waiting
 from frameworks.jobs.cli.log_tasks import MAX_TASKS, LogTask, TaskFinder, current
 from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.commands.tasks.logs import offset_of_last_lines
+from mesos_py.cli.commands.tasks.logs import parts_before, range_of_last_lines
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -111,7 +111,7 @@ class JobLogs:
             for each in job["waits"][:1] if not tasks else ():
                 display.say(f"waiting: {display.wait_reason(each)}")
             live = self._logs([each for each in started if each.state != "ended"])
-            offsets = {(log.task.task_id, log.file): self._offset(log) for log in live}
+            offsets = {(log.task.task_id, log.file): self._range(log)[0] for log in live}
             asyncio.run(self._follow(offsets))
         self._check_coverage()
         if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
@@ -162,15 +162,15 @@ class JobLogs:
     def _logs(self, tasks: list[LogTask]) -> list[_Log]:
         return [_Log(task, file, sink) for task in tasks for file, sink in self._sinks.items()]
 
-    def _offset(self, log: _Log) -> int:
+    def _range(self, log: _Log) -> tuple[int, int | None]:
         task = log.task
         if (lines := self._options.lines) is not None:
             framework_id = FrameworkID(value=task.framework_id)
             ids = Task(task_id=TaskID(value=task.task_id), framework_id=framework_id)
             # Ignore errors here, because reading the output afterwards reports them.
             with contextlib.suppress(NotFound, Unavailable):
-                return offset_of_last_lines(self._operator, ids, log.file, lines)
-        return 0
+                return range_of_last_lines(self._operator, ids, log.file, lines)
+        return 0, None
 
     @contextlib.contextmanager
     def _writer(self, task: LogTask, sink: _Sink) -> Iterator[Callable[[bytes | Gap], None]]:
@@ -231,8 +231,9 @@ class JobLogs:
     def _copy(self, log: _Log) -> None:
         task, file, sink = log
         with self._writer(task, sink) as write:
-            ids, offset = (task.framework_id, task.task_id), self._offset(log)
-            for part in self._operator.read_log(*ids, file, offset=offset):
+            offset, end = self._range(log)
+            parts = self._operator.read_log(task.framework_id, task.task_id, file, offset=offset)
+            for part in parts_before(end, parts):
                 if part.offset != offset:
                     write(Gap(describe_gap(offset, part.offset)))
                 offset = part.offset + len(part.data)

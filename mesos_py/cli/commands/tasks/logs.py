@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 import click
@@ -15,7 +16,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import describe_gap
 
 if TYPE_CHECKING:
-    from mesos_py.operator import OperatorClient
+    from mesos_py.operator import LogPart, OperatorClient
     from mesos_py.v1.types_pb2 import Task
 
 # Initial size of the window that --tail searches for line breaks. It grows as needed.
@@ -68,23 +69,31 @@ def command(
         raise InvalidValue("--file", path, "cannot be given together with --stderr")
     found = instances.task_to_read(client, task, framework)
     name = path or ("stderr" if from_stderr else "stdout")
-    offset = 0
+    offset, end = 0, None
     if lines is not None:
-        offset = offset_of_last_lines(client, found, name, lines)
+        offset, end = range_of_last_lines(client, found, name, lines)
     elif size is not None:
         offset = -size if size else end_of(client, found, name)
-    complete = copy(client, found, name, offset=offset, follow=follow)
+    complete = copy(client, found, name, offset=offset, follow=follow, end=None if follow else end)
     return Exit.OK if complete else Exit.INCOMPLETE
 
 
-def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: bool) -> bool:
+def copy(
+    client: OperatorClient,
+    task: Task,
+    name: str,
+    *,
+    offset: int,
+    follow: bool,
+    end: int | None = None,
+) -> bool:
     """Copy a sandbox file to stdout and report gaps on stderr. Return True if it was complete."""
     parts = client.read_log(
         task.framework_id.value, task.task_id.value, name, offset=offset, follow=follow
     )
     out = sys.stdout.buffer
     complete = True
-    for part in parts:
+    for part in parts_before(end, parts):
         if offset >= 0 and part.offset != offset:
             complete = False
             gap = describe_gap(offset, part.offset)
@@ -93,6 +102,15 @@ def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: 
         out.write(part.data)
         out.flush()
     return complete
+
+
+def parts_before(end: int | None, parts: Iterable[LogPart]) -> Iterator[LogPart]:
+    """Yield a file's parts up to the offset `end`, which omits what the task has written since."""
+    for part in parts:
+        if end is not None and part.offset + len(part.data) > end:
+            yield part._replace(data=part.data[: max(0, end - part.offset)])
+            return
+        yield part
 
 
 def end_of(client: OperatorClient, task: Task, name: str) -> int:
@@ -105,6 +123,13 @@ def end_of(client: OperatorClient, task: Task, name: str) -> int:
 
 def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: int) -> int:
     """Return the offset of a file's last `lines` lines, counting an unterminated final line."""
+    return range_of_last_lines(client, task, name, lines)[0]
+
+
+def range_of_last_lines(
+    client: OperatorClient, task: Task, name: str, lines: int
+) -> tuple[int, int]:
+    """Return the offsets at which a file's last `lines` lines now start and end."""
     end = end_of(client, task, name)
     window_bytes = FIRST_LOOK_BYTES
     while True:
@@ -116,9 +141,9 @@ def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: i
         data = b"".join(part.data for part in parts)[: max(0, end - first)]
         begin = last_lines_begin(data, lines)
         if begin is not None:
-            return first + begin
+            return first + begin, end
         if start == 0 or first > start:
-            return 0
+            return 0, end
         window_bytes *= 4
 
 

@@ -77,6 +77,17 @@ def test_logs_tail_does_not_read_the_whole_of_a_long_log(master, written, cli):
     assert sum(read.length for read in master.reads) < 200_000
 
 
+@pytest.mark.parametrize("lines", [0, 1, 2])
+def test_logs_tail_of_a_growing_log_prints_only_the_requested_lines(master, written, cli, lines):
+    def grow(_):
+        master.files["job-1", "stdout"] += b"tick\n"
+
+    written(b"tick\n" * 3, chunk=3)
+    master.before_read = grow
+    ended = cli("logs", "job", "--tail", str(lines))
+    assert (ended.code, ended.out) == (0, "tick\n" * lines)
+
+
 def test_logs_tail_handles_lines_longer_than_the_first_read(written, cli):
     long = b"x" * 300_000
     written(b"first\n" + long + b"\nlast\n")
