@@ -82,6 +82,9 @@ def test_agent_and_clients_outlive_the_only_master_that_they_were_given(hosts, t
     # A restart saves waiting for the next periodic check of the certificate.
     agent.restart(AGENT_UNIT)
     until(lambda: SECOND in str(read_certificate(agent.etc / "agent/cert.pem").issuer), LIMIT_S)
+    # The agent renews its certificate before it registers.
+    with OperatorClient(f"{SECOND}:5060", identity=Identity.from_directory("explicit")) as operator:
+        until(operator.agents, LIMIT_S)
     explicit = OperatorClient(f"{FIRST}:5060", identity=Identity.from_directory("cli"))
     with explicit, pytest.raises(MasterUnreachable):
         explicit.leader()
