@@ -21,9 +21,10 @@ def main():
     modules = {name: importlib.import_module(name) for name in MODULES.split()}
     for path in (path for top in sys.argv[1:] for path in Path(top).rglob("*.py")):
         source = path.read_text()
-        for module, name in used_names(source):
-            imported = f"\nimport {module}\n" in source or f"\nfrom {module} " in source
-            if module in modules and imported and not hasattr(modules[module], name):
+        imported = {e for e in modules if f"\nimport {e}\n" in source or f"\nfrom {e} " in source}
+        # Parsing is slow, and most files import none of the modules.
+        for module, name in used_names(source) if imported else ():
+            if module in imported and not hasattr(modules[module], name):
                 sys.stdout.write(f"{path}:{module}.{name}\n")
 
 
