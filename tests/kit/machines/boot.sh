@@ -18,6 +18,9 @@ else
         [ -L "$python" ] || mount --bind -o ro usr/bin/false "$python"
     done
 fi
+while read -r target source; do
+    mount --bind "$source" "$target"
+done <mounts
 # The distribution's units would set up devices and kernel settings, which the real host owns.
 mount --bind units usr/lib/systemd/system
 mount -t tmpfs tmpfs usr/lib/systemd/system-generators
@@ -25,7 +28,7 @@ mount -t tmpfs -o mode=755 tmpfs run
 mount -t tmpfs -o mode=755 tmpfs dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
 mkdir dev/pts dev/shm
-mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
+mount -t devpts -o newinstance,gid=5,mode=620,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys

@@ -4,8 +4,8 @@
         lab.sh("ops", "tar xf mesos-py-*.tar.gz; mesos-py-*/bin/mesos-py setup hosts gpu1 gpu2")
         lab.sh("ann", "ssh gpu1 mesos-py --version")
 
-The users ops, ann and bob exist everywhere, can SSH from the laptop to the servers, and have the
-archive in their homes on the laptop. ann and bob are in the group lab, and ops may use sudo.
+The users ops, ann, bob and cleo exist everywhere, can SSH from the laptop to the servers, and have
+the archive in their homes on the laptop. ops may use sudo, and the others are in the group lab.
 
 To try a lab by hand, run this as root. DIRECTORY/on MACHINE USER [SCRIPT] then enters a machine:
 
@@ -26,7 +26,7 @@ from tests.kit.machines.systemd import ROOT, Machines
 from tests.kit.shell_blocks import command_blocks
 
 NEEDS = ("root", "systemctl", "ssh", "sshd", "sudo", "micromamba", "readelf")
-USERS = ("ops", "ann", "bob")
+USERS = ("ops", "ann", "bob", "cleo")
 PASSWORD = "it's a $ecret"
 _FILES = {
     "etc/pam.d/other": "".join(
@@ -41,7 +41,7 @@ _FILES = {
 }
 _ACCOUNTS = """
 groupadd lab; useradd --system sshd; useradd -m -s /bin/bash ops
-for user in ann bob; do useradd -m -s /bin/bash -G lab $user; done
+for user in ann bob cleo; do useradd -m -s /bin/bash -G lab $user; done
 pwconv; chpasswd -c SHA512
 """
 # Open the console, and fetch its session as a browser without any certificate would.
@@ -85,7 +85,7 @@ class Lab(Machines):
                     user, "ssh-keygen -qt ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/*.pub"
                 )
                 for name in self._servers:
-                    self.write(name, f"home/{user}/.ssh/authorized_keys", key)
+                    self.sh(user, "mkdir -p .ssh; cat >.ssh/authorized_keys", on=name, input=key)
             for name in self._servers:
                 self[name].sh("ssh-keygen -qt ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key")
                 self[name].sh("systemctl enable --now ssh")
@@ -101,10 +101,14 @@ class Lab(Machines):
     def require_sudo_password(self, machine):
         self[machine].sh("sed -i 's/NOPASSWD: //' /etc/sudoers")
 
+    def as_user(self, user, script):
+        """Return the command with which root runs a script in a user's home."""
+        become = "setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups", "--reset-env"
+        return *become, "bash", "-ec", f"cd; {self._exports[user]}{script}"
+
     def attempt(self, user, script, *, on="laptop", **options):
         """Run a script in a user's home, with PASSWORD as its input. Return the ended process."""
-        become = f"setpriv --reuid {user} --regid {user} --init-groups --reset-env"
-        command = f"{become} bash -ec {shlex.quote(f'cd; {self._exports[user]}{script}')}"
+        command = shlex.join(self.as_user(user, script))
         done = self[on].attempt(command, **{"input": f"{PASSWORD}\n", **options})
         print(f"{user}@{on}$ {script}\n{done.stdout}{done.stderr}", end="", flush=True)  # noqa: T201
         return done
@@ -134,9 +138,10 @@ class Lab(Machines):
         return outputs
 
 
-def _serve(directory, archive, *servers):
+def serve(kind, directory, archive, *servers):
+    """Keep a lab of the given class running until a signal arrives."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with Lab(Path(directory).absolute(), Path(archive), *servers) as lab:
+    with kind(Path(directory).absolute(), Path(archive), *servers) as lab:
         cases = "".join(f"{name}) pid={each.pid};; " for name, each in lab.items())
         enter = Path(directory, "on")
         enter.write_text(
@@ -151,4 +156,4 @@ def _serve(directory, archive, *servers):
 
 
 if __name__ == "__main__":
-    _serve(*sys.argv[1:])
+    serve(Lab, *sys.argv[1:])

@@ -70,7 +70,7 @@ class Machine:
         self._cgroups = [each / f"machine-{uuid.uuid4().hex}" for each in _own_cgroups()]
         self._process = None
 
-    def create(self, hosts, *, is_bare=False):
+    def create(self, hosts, mounts, *, is_bare=False):
         root, version = self.root, f"python3.{sys.version_info.minor}"
         for name in (
             "usr",
@@ -88,6 +88,7 @@ class Machine:
             "opt/packages",
             "tmp",
             "var/tmp",
+            *mounts,
         ):
             (root / name).mkdir(parents=True)
         for name in ("tmp", "var/tmp"):
@@ -100,10 +101,11 @@ class Machine:
         # As on Debian, a host's own name is a loopback address.
         hosts = {**hosts, self.name: "127.0.1.1", "localhost": "127.0.0.1"}
         for name, text in {
+            "mounts": "".join(f"{target} {source}\n" for target, source in mounts.items()),
             "etc/hosts": "".join(f"{ip} {name}\n" for name, ip in hosts.items()),
             "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
             "etc/passwd": "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n",
-            "etc/group": "root:x:0:\nnogroup:x:65534:\n",
+            "etc/group": "root:x:0:\ntty:x:5:\nnogroup:x:65534:\n",
             "etc/machine-id": f"{uuid.uuid4().hex}\n",
             "etc/systemd/journald.conf": "[Journal]\nReadKMsg=no\nAudit=\n",
             "units/sysinit.target": "[Unit]\nWants=systemd-journald.service\n",
@@ -167,10 +169,14 @@ class Machine:
                     Path(path).rmdir()
         return not any(group.exists() for group in self._cgroups)
 
+    @property
+    def prefix(self):
+        """The arguments that run a command on this machine."""
+        return ("nsenter", f"--target={self.pid}", "--mount", "--uts", "--ipc", "--net", "--pid")
+
     def attempt(self, script, *, check=False, **options):
         """Run a shell script as root in /root, and return the completed process."""
-        enter = ("nsenter", f"--target={self.pid}", "--mount", "--uts", "--ipc", "--net", "--pid")
-        return _run(*enter, "sh", "-ec", f"cd; {script}", check=check, **options)
+        return _run(*self.prefix, "sh", "-ec", f"cd; {script}", check=check, **options)
 
     def sh(self, script, **options):
         """Run a shell script that must succeed, and return its output."""
@@ -184,6 +190,8 @@ class Machines(dict):
     def __init__(self, directory, *names, bare=()):
         self._directory, self._bare = directory, bare
         self._addresses = {name: f"192.0.2.{number}" for number, name in enumerate(names, 1)}
+        # For each machine, the host's directories to mount, by their paths below its root.
+        self.mounts = {name: {} for name in names}
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
@@ -200,7 +208,7 @@ class Machines(dict):
                     "link set lo up",
                 )
                 machine = self[name] = Machine(self._directory / name, name, network)
-                machine.create(self._addresses, is_bare=name in self._bare)
+                machine.create(self._addresses, self.mounts[name], is_bare=name in self._bare)
                 stack.callback(machine.power_off)
                 machine.boot()
             self._cleanup = stack.pop_all()

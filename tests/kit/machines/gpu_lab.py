@@ -1,0 +1,68 @@
+"""A lab whose servers have two stub GPUs each, Python, JupyterLab and shared home directories.
+
+The laptop shares no files with the servers. It reaches only their SSH ports, and port 5060 of the
+first server. To try such a lab by hand, as described in `lab.py`, run:
+
+    python -m tests.kit.machines.gpu_lab DIRECTORY ARCHIVE gpu1 gpu2 gpu3
+"""
+
+import json
+import sys
+
+from tests.kit.devices import FakeDevices
+from tests.kit.lab import JUPYTER
+from tests.kit.machines import lab
+from tests.kit.nvml import A100, StubNvml
+
+NEEDS = (*lab.NEEDS, "gcc", "nft", "rsync", "curl")
+GPUS = 2
+_FIREWALL = """table ip lab {{ chain out {{
+    type filter hook output priority 0; policy drop
+    oif lo accept; tcp dport 22 accept; ip daddr {master} tcp dport 5060 accept
+}}; }}
+"""
+
+
+class GpuLab(lab.Lab):
+    """`nvml` has each server's driver, and `probe` is a command for `parse_probe`."""
+
+    def __init__(self, directory, archive, *servers):
+        super().__init__(directory, archive, *servers)
+        self.homes, self.nvml = directory / "homes", {}
+        self.homes.mkdir(parents=True)
+        for name in servers:
+            self.mounts[name] = {"home": self.homes}
+            if JUPYTER.exists():
+                self.mounts[name]["jupyter"] = JUPYTER
+
+    def __enter__(self):
+        super().__enter__()
+        with self._cleanup:
+            for name in self._servers:
+                self._equip(name)
+            rules = _FIREWALL.format(master=self._addresses[self._servers[0]])
+            self["laptop"].sh("nft -f -", input=rules)
+            self._cleanup = self._cleanup.pop_all()
+        return self
+
+    def _equip(self, name):
+        root = self[name].root
+        gpus, self.nvml[name] = FakeDevices(root / "gpus", GPUS), StubNvml(root / "nvml", GPUS)
+        self.probe = gpus.probe.replace(str(root), "")
+        self.write(name, "etc/cdi/nvidia.json", json.dumps(gpus.spec()).replace(str(root), ""))
+        self.write(
+            name,
+            "etc/systemd/system/mesos-py-agent.service.d/stub.conf",
+            "[Service]\nEnvironment=NVML_STUB_DIR=/nvml LD_LIBRARY_PATH=/nvml\n",
+        )
+        for program, script in {
+            "nvidia-smi": f"echo {A100}\n" * GPUS,
+            "jupyter": 'shift; exec /jupyter/bin/python -m jupyterlab "$@" '
+            "--LabApp.news_url=None --LabApp.extension_manager=readonly",
+        }.items():
+            self.write(name, f"local/bin/{program}", f"#!/bin/sh\n{script}\n", 0o755)
+        self[name].sh("umount $(realpath /usr/bin/python3)")
+
+
+if __name__ == "__main__":
+    lab.serve(GpuLab, *sys.argv[1:])
