@@ -206,7 +206,8 @@ run_test_extended() {
     for path in "${paths[@]}"; do
         if [[ $path = "$HEAVY_TESTS"* ]]; then heavy+=("$path"); else light+=("$path"); fi
     done
-    build_archive 1
+    # The build takes minutes, and only the tests in tests/system/setup install the archive.
+    [[ ! " ${light[*]} " =~ [\ /]tests(/system(/setup[^\ ]*)?)?/?\  ]] || build_archive 1
     make_step compile
     [ "${#light[@]}" = 0 ] || process_suite process "$workers" "${light[@]}" --ignore "$HEAVY_TESTS"
     [ "${#heavy[@]}" = 0 ] || process_suite heavy 1 "${heavy[@]}"
