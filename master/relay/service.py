@@ -65,9 +65,12 @@ class RelayService:
         user = str(caller) if caller.principal else f"host {caller.peer.rpartition(':')[0]}"
         if self._counts[user] >= self._limit:
             raise Unavailable(f"{user} already has {self._limit} relayed streams (--relay-streams)")
-        caller.record(
-            "relay", framework=request.framework_id, task=request.task_id, port=request.port
-        )
+        if request.agent_id:
+            caller.record("relay", agent=request.agent_id)
+        else:
+            caller.record(
+                "relay", framework=request.framework_id, task=request.task_id, port=request.port
+            )
         preamble, on_end = _MAGIC + secrets.token_hex(16).encode(), stream.resources.callback
         self._counts[user] += 1
         self._streams.add(stream)

@@ -22,6 +22,8 @@ from mesos_py.v1.types_pb2 import Task
 T = TypeVar("T")
 
 VARIABLE: Final = "MESOS_PY_RELAY"
+# A firewall usually drops packets silently, so the first direct attempt gets only this long.
+DIRECT_S: Final = 0.3
 
 
 def relay_mode() -> str:

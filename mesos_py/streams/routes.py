@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from typing import Any, Final
+from typing import Any
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -17,11 +17,8 @@ from mesos_py.errors import Forbidden, MesosPyError, Unauthenticated, Unavailabl
 from mesos_py.http.connector import Connector
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls import tls_errors
-from mesos_py.streams.relay import Detour
+from mesos_py.streams.relay import DIRECT_S, Detour
 from mesos_py.streams.sockets import dial, reason_of
-
-# A firewall usually drops packets silently, so the first direct attempt gets only this long.
-DIRECT_S: Final = 0.3
 
 
 def http_client(

@@ -237,21 +237,25 @@ class RelayRequest(_message.Message):
     FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
     TASK_ID_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
     framework_id: _builtins.str
-    """A running task. Without a task, the connection leads to the master's own HTTP server."""
+    """A running task. An empty request leads to the master's own HTTP server."""
     task_id: _builtins.str
     port: _builtins.int
     """One of the task's allocated ports, or 0 for the HTTP API of the task's agent."""
+    agent_id: _builtins.str
+    """Instead of a task: the agent whose HTTP API to reach, for a caller who may read metrics."""
     def __init__(
         self,
         *,
         framework_id: _builtins.str = ...,
         task_id: _builtins.str = ...,
         port: _builtins.int = ...,
+        agent_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "port", b"port", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "port", b"port", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -133,6 +133,9 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
     elif master.error and master.remembered:
         fix = "Start the master. If you removed it for good, restart the others one at a time."
         yield "reachability", Verdict(PROBLEM, f"has left the election; {master.error}", fix)
+    elif probe.error and leader.probe.is_relayed:
+        # The firewall that hides the leader's HTTP port also hides a standby's, which has no relay.
+        yield "reachability", Verdict(SKIPPED, probe.error, "Run `doctor` on one of the servers.")
     elif error := master.error or probe.error:
         fix = "Start the master, and check its certificate and the firewall for both its ports."
         yield "reachability", Verdict(PROBLEM, error, fix)
@@ -220,7 +223,7 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
     else:
         yield Verdict(OK, "it and the leader reach each other")
     if probe.error:
-        fix = "For `exec` and metrics, open the agent's --http-port to this host."
+        fix = "Open the agent's --http-port to the masters, and use an administrator's identity."
         yield Verdict(WARNING, f"this host cannot reach {probe.error}", fix)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -21,7 +22,9 @@ from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
+from mesos_py.streams.relay import Relay
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.transfer_pb2 import RelayRequest
 
 Record: TypeAlias = op.Response.GetAgents.Agent
 
@@ -146,7 +149,8 @@ class Survey:
             )
         probe = Probe.missing(_NO_PORT)
         if port:
-            probe = self._prober.probe("master", Address(address.host, port))
+            relay = self._open_relay if state.leading else None
+            probe = self._prober.probe("master", Address(address.host, port), relay)
         return Master(name, probe, version, state.leading, address=address, flags=flags)
 
     def _inspect_agents(
@@ -171,8 +175,15 @@ class Survey:
 
     def _probe_agent(self, record: Record) -> Probe:
         info = record.agent_info
+        may_relay = self._prober.may_read_metrics and record.state == "connected"
+        relay = partial(self._open_relay, info.id.value) if may_relay else None
         # Probe a disconnected agent too, because its clock or certificate may be the cause.
-        return self._prober.probe("agent", Address(info.ip or info.hostname, info.http_port))
+        return self._prober.probe("agent", Address(info.ip or info.hostname, info.http_port), relay)
+
+    def _open_relay(self, agent_id: str = "") -> socket.socket:
+        """Connect to the HTTP port of an agent, or of the leader, through the leader's relay."""
+        with self._connect(self._master) as client:
+            return asyncio.run(Relay(client).open(RelayRequest(agent_id=agent_id)))
 
     def _call_back(self, client: OperatorClient, ids: list[str]) -> dict[str, str | Unknown]:
         """Have the leader call agents to test their reachability. Return the errors by agent ID."""

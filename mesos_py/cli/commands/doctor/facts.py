@@ -62,6 +62,8 @@ class Probe:
     # The ZooKeeper servers and election candidates that a master reports.
     members: Sequence[Member] = ()
     candidates: Sequence[Candidate] = ()
+    # Whether this host reached the port only through the leader's relay.
+    is_relayed: bool = False
 
     @classmethod
     def missing(cls, why: Unknown, error: str = "") -> Probe:

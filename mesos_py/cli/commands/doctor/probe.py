@@ -8,7 +8,7 @@ import http.client
 import socket
 import ssl
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -18,11 +18,12 @@ from prometheus_client.samples import Sample
 from mesos_py.base.address import Address, MasterAddress, parse_address
 from mesos_py.cli.commands.doctor.facts import Candidate, Offset, Probe, Unknown
 from mesos_py.election.zookeeper.members import Member, State
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.http import blocking
 from mesos_py.security.expiry import Expiry, is_expiry_error, server_expiry
 from mesos_py.security.identity import Identity
 from mesos_py.security.tls.contexts import new_context
+from mesos_py.streams.relay import DIRECT_S, relay_mode
 
 NO_ANSWER: Final = Unknown("it does not answer")
 DENIED: Final = Unknown(
@@ -42,23 +43,50 @@ class Prober:
         self._context = identity.ssl_context()
         self._headers = identity.headers()
         self._timeout_s = timeout_s
+        self._relay_mode = relay_mode()
         self.may_read_metrics = True
 
-    def probe(self, kind: str, address: Address) -> Probe:
-        """Query a daemon's HTTP port. `kind` is "master" or "agent"."""
+    def probe(
+        self, kind: str, address: Address, relay: Callable[[], socket.socket] | None = None
+    ) -> Probe:
+        """Query the HTTP port of a "master" or an "agent", to which `relay` is a second route."""
         try:
             connection = blocking.connection_to(address, self._timeout_s, self._context)
             with contextlib.closing(connection):
-                connection.connect()
+                connection.sock, is_relayed = self._connect(address, relay)
+                connection.sock.settimeout(self._timeout_s)
+                connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if self._context is not None:
+                    connection.sock = self._context.wrap_socket(
+                        connection.sock, server_hostname=address.host
+                    )
                 expires_s, authority = None, ""
                 if self._tls is not None and isinstance(connection.sock, ssl.SSLSocket):
                     expires_s, authority = server_expiry(self._tls, connection.sock)
-                found = Probe(_clock(connection), expires_s, {}, authority=authority)
+                found = Probe(
+                    _clock(connection), expires_s, {}, authority=authority, is_relayed=is_relayed
+                )
                 return _with_metrics(found, self._metrics(connection, kind))
         except _FAILURES as error:
             if is_expiry_error(error):
                 return self._expired(address)
             return Probe.missing(NO_ANSWER, f"HTTP port {address.port}: {blocking.describe(error)}")
+
+    def _connect(
+        self, address: Address, relay: Callable[[], socket.socket] | None
+    ) -> tuple[socket.socket, bool]:
+        """Return a connection, and whether it goes through the relay. Raises OSError."""
+        target = address.host, address.port
+        if relay is not None and self._relay_mode != "never":
+            if self._relay_mode != "always":
+                with contextlib.suppress(OSError):
+                    return socket.create_connection(target, DIRECT_S), False
+            try:
+                return relay(), True
+            except MesosPyError as error:
+                if self._relay_mode == "always":
+                    raise OSError(error.message) from None
+        return socket.create_connection(target, self._timeout_s), False
 
     def diagnose(self, address: Address) -> Probe:
         """Check whether a gRPC port fails because of an expired certificate.

@@ -106,6 +106,20 @@ async def test_relay_leads_only_to_the_agent_or_an_allocated_port_of_a_live_task
         ports(task_id="done-task")
 
 
+async def test_relay_leads_to_a_named_agent_only_while_the_caller_may_read_metrics(rig):
+    scene, caller = rig.scene, Caller(rig.scene.guard.policy, peer="192.0.2.7:1234")
+    request = RelayRequest(agent_id=scene.agent.id)
+    client, _ = await rig.open(rig.relay.issue(scene.cluster, request, caller).preamble)
+    with pytest.raises(InvalidValue, match="agent_id"):
+        access.authorize(scene.cluster, RelayRequest(agent_id=scene.agent.id, port=22), caller)
+    with pytest.raises(Unavailable, match="not connected"):
+        access.authorize(scene.cluster, RelayRequest(agent_id="192.0.2.9"), caller)
+    deny(scene.guard, Action.GET_ENDPOINTS)
+    assert await rig.read_all(client) == b""
+    with pytest.raises(Forbidden):
+        access.authorize(scene.cluster, request, caller_without(Action.GET_ENDPOINTS))
+
+
 async def test_stream_carries_a_reply_after_the_client_has_finished_sending(rig):
     client, server = await rig.open()
     for source, target in ((client, server), (server, client)):

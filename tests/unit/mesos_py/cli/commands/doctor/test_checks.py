@@ -288,3 +288,10 @@ def test_standby_that_answers_but_has_left_the_election_is_a_warning():
     leader = replace(LEADER, probe=replace(probe(), candidates=[Candidate(address, present=False)]))
     standby = Master("master m2", probe(), "1.0", address=address)
     assert faults(judge(agent(), masters=[leader, standby])) == "reachability warning"
+
+
+@pytest.mark.parametrize(("is_relayed", "expected"), [(True, 5), (False, 1)])
+def test_closed_http_port_of_a_standby_is_no_problem_behind_a_firewall(is_relayed, expected):
+    leader = replace(LEADER, probe=replace(LEADER.probe, is_relayed=is_relayed))
+    standby = Master("master m2", Probe.missing(Unknown("no answer"), "timed out"), "1.0")
+    assert exit_code(judge(agent(), masters=(leader, standby))) == expected
