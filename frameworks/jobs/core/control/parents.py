@@ -64,7 +64,15 @@ def would_trigger(s: State, job: Job, version: Version) -> bool:
 def is_one_off(s: State, job: Job, version: Version) -> bool:
     """Return whether the job's pipeline starts with jobs that run when they are applied."""
     trial = _with_version(job, version)
-    return not any(each.spec.schedule or each.spec.paused for each in sources(s, trial, trial))
+    for source in sources(s, trial, trial):
+        # The definition that produced the result counts too. Otherwise, a file that also edits
+        # the source could start a step that the dry run, which sees each job alone, did not name.
+        ran = source.versions.get(source.last_run.version) if source.last_run else None
+        if source.spec.schedule or source.spec.paused:
+            return False
+        if ran and (ran.spec.schedule or ran.spec.paused or ran.parents != source.current.parents):
+            return False
+    return True
 
 
 def _with_version(job: Job, version: Version) -> Job:

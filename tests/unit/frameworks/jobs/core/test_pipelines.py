@@ -372,7 +372,6 @@ def test_dry_run_names_the_steps_that_its_run_would_start():
     assert planned["warnings"] == ["if run 2 succeeds, it can start job 'mail'"]
 
 
-@pytest.mark.xfail(reason="a dry run checks each job alone", raises=AssertionError)
 def test_dry_run_of_a_step_allows_for_a_change_of_its_parent_in_the_same_file():
     world = Nights(nightly("export"))
     world.leap_to("01T03:00")
@@ -382,3 +381,15 @@ def test_dry_run_of_a_step_allows_for_a_change_of_its_parent_in_the_same_file():
     planned = [world.apply(job, dry_run=True)["run"] for job in jobs]
 
     assert [world.apply(job)["run"] for job in jobs][1] == planned[1]
+
+
+@pytest.mark.parametrize("removed", [{"paused": True}, {"after": ["first"]}])
+def test_file_that_makes_a_parent_one_off_starts_no_step_on_its_old_result(removed):
+    world = Nights(nightly("first"), batch("export") | removed)
+    world.leap_to("01T03:00")
+    world.post("export", "start")
+    world.run_for(60)
+    jobs = batch("export"), batch("mail", after=["export"])
+
+    assert [world.apply(job, dry_run=True)["run"] for job in jobs][1] is None
+    assert [world.apply(job)["run"] for job in jobs][1] is None
