@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -104,6 +105,11 @@ def parse_admission(where: str, value: object) -> Admission:
         fields.items(f"{where}.revoked", content.get("revoked", []), MAX_ACCOUNTS, checked_account),
         fields.integer(f"{where}.lifetime_seconds", lifetime_s, MIN_LIFETIME_S, MAX_LIFETIME_S),
     )
+
+
+def default_role(group: str) -> str:
+    """Return the role of a group that is admitted without one: a subrole for each member."""
+    return re.sub(r"[^\w-]|^-", "_", group) + f"/{USER}"
 
 
 def checked_role(where: str, role: str) -> str:

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from mesos_py.base.human_units import format_duration
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import connect, with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority, split
 from mesos_py.cli.options import DURATION
 from mesos_py.config import fields
+from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.logins import admission
 from mesos_py.security.logins.admission import Admission
@@ -54,10 +54,11 @@ def admit(
     \b
     Examples:
       mesos-py security admit prod lab --login-host gpu1 --apply
-      mesos-py security admit prod vision=vision 'guests=guests/{user}' --apply
+      mesos-py security admit prod vision=vision 'guests=lab/{user}' --apply
       mesos-py security admit prod @ann --apply  # undo `security revoke prod @ann`
 
-    Without ROLE, each member gets a role that is named after the account.
+    Without ROLE, each member gets the role GROUP/ACCOUNT, so the limits of the role GROUP apply
+    to all members.
     """
     authority = open_authority(directory)
     with authority.ca.locked():
@@ -88,7 +89,7 @@ def extended(old: Admission, entries: Sequence[str], hosts: Sequence[str]) -> Ad
                 raise InvalidValue("GROUP", entry, "is not a revoked account; name a Unix group")
             revoked.remove(entry[1:])
         else:
-            role = role if has_role else groups.get(group, admission.USER)
+            role = role if has_role else groups.get(group, admission.default_role(group))
             groups[fields.name("GROUP", group)] = admission.checked_role("ROLE", role)
     named = dict.fromkeys((*old.hosts, *(checked_host("--login-host", each) for each in hosts)))
     if entries and not named:
@@ -112,13 +113,10 @@ def _without(old: Admission, groups: Sequence[str], hosts: Sequence[str]) -> Adm
 
 def describe(found: Admission) -> str:
     """Say who may log in, and where."""
-    groups = (
-        f"{group} ({'a role for each member' if role == admission.USER else f'role {role}'})"
-        for group, role in found.groups.items()
-    )
+    groups = (f"{group} (role {role})" for group, role in found.groups.items())
     lines = [f"Admitted groups: {', '.join(groups) or 'none'}."]
     lines.append(f"Login hosts: {', '.join(found.hosts) or 'none'}.")
-    lines.append(f"Certificates are valid for {format_duration(found.lifetime_s)}.")
+    lines.append(f"Certificates are valid for {duration_text(found.lifetime_s)}.")
     if found.revoked:
         lines.append(f"Revoked accounts: {', '.join(found.revoked)}.")
     return "\n".join(lines)

@@ -117,7 +117,9 @@ def test_commands_add_revoke_and_remove_and_keep_what_is_not_named(tmp_path):
     ClusterDirectory.ensure(tmp_path, {"m1": 1})
     assert security("admit", "lab", code=2) == Admission()
     first = security("admit", "lab=eng", "domain users", "--login-host=H1,h2", "--valid-for=1h")
-    assert first == Admission(("h1", "h2"), {"lab": "eng", "domain users": "{user}"}, (), 3600)
+    assert first == Admission(
+        ("h1", "h2"), {"lab": "eng", "domain users": "domain_users/{user}"}, (), 3600
+    )
     assert security("revoke", "@ann", "--force").revoked == ("ann",)
     assert security("admit", "@ann", "lab") == first
     for bad in (["@ann"], ["lab="], ["=x"], ["--remove", "x"], ["--remove"], ["--valid-for=8d"]):
