@@ -376,8 +376,9 @@ class SubmissionCalls(DefinitionCalls):
         }
         listed = [number for number, text in texts.items() if text != ()]
         found: dict[int, int | MesosPyError] = {}
-        # A master of release 0.4.0 lacks the route for several submissions.
-        with contextlib.suppress(UnsupportedProtocol, TooLarge):
+        # A master of release 0.4.0 lacks the route for several submissions, and a job's
+        # credential may not use that route.
+        with contextlib.suppress(UnsupportedProtocol, TooLarge, Forbidden):
             for start in range(0, len(listed) if len(listed) > 1 else 0, MAX_BATCH):
                 numbers = listed[start : start + MAX_BATCH]
                 entries = [{"number": each, "indices": texts[each]} for each in numbers]

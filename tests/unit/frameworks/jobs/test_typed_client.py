@@ -9,7 +9,7 @@ from frameworks.jobs.client import JobClient, Record, submissions, task_access
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.core.api.submissions import actions, queries
 from mesos_py.base.address import Address
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound, Unavailable
 from mesos_py.security.identity import Identity
 from tests.unit.frameworks.jobs.cli.conftest import scheduler  # noqa: F401
 
@@ -149,6 +149,12 @@ def test_cancel_many_returns_each_result_from_new_and_old_masters(
     assert isinstance(found.pop(9999), NotFound)
     assert found == {first: 500, second: 2, third: 0}
     assert client.request.call_count == requests
+
+
+def test_cancel_many_asks_for_each_job_if_the_caller_may_not_use_batches(client, monkeypatch):
+    monkeypatch.setattr(actions, "handle_many", Mock(side_effect=Forbidden("a job's credential")))
+    numbers = [client.submit(ARRAY).number for _ in range(2)]
+    assert client.cancel_many(numbers) == dict.fromkeys(numbers, 500)
 
 
 @pytest.mark.parametrize("other", [{"number": 1}, {"number": "2"}, {"number": 2, "index": 0}, 2])
