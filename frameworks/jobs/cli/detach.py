@@ -94,7 +94,8 @@ def submit(master: str | None, options: dict[str, Any]) -> None:
         _say(f"submission {change['number']}")
     for text in notes:
         _say(text)
-    _say(f"see `mesos-py job status {name}` and `mesos-py job logs -f {name}`")
+    handle = change.get("number", name)
+    _say(f"see `mesos-py job status {handle}` and `mesos-py job logs -f {handle}`")
 
 
 def queue(

@@ -36,7 +36,7 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     "groups",
     metavar="GROUP[=ROLE]",
     multiple=True,
-    help="Let this Unix group's members log in, by default with the role GROUP/ACCOUNT. Repeatable.",
+    help="Let this Unix group log in, by default with the role GROUP/ACCOUNT. Repeatable.",
 )
 @click.option(
     "--login-host",
