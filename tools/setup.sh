@@ -41,7 +41,7 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 # Debian lacks Traefik, and version 3 has no Marathon provider.
 readonly TRAEFIK_VERSION=2.11
-readonly JUPYTER_VERSION=4.7.0
+readonly JUPYTER_VERSION=4.7.0 TENSORBOARD_VERSION=2.22.0
 readonly WEB_STACK=('celery[redis]==5.7.0' fastapi==0.170.9 uvicorn==0.58.0)
 
 say() { printf 'setup: %s\n' "$*" >&2; }
@@ -290,6 +290,7 @@ main() {
         install_from_conda_forge uv
         install_from_conda_forge redis-server
         install_for_tasks jupyter "jupyterlab==$JUPYTER_VERSION"
+        install_for_tasks tensorboard "tensorboard==$TENSORBOARD_VERSION"
         install_for_tasks web-stack "${WEB_STACK[@]}"
     fi
     wait

@@ -16,6 +16,7 @@ from tests.kit.nvml import A100, StubNvml
 
 NEEDS = (*lab.NEEDS, "gcc", "nft", "rsync", "curl")
 GPUS = 2
+TOOLS = (JUPYTER, JUPYTER.with_name("tensorboard"))
 _FIREWALL = """table ip lab {{ chain out {{
     type filter hook output priority 0; policy drop
     oif lo accept; tcp dport 22 accept; ip daddr {master} tcp dport 5060 accept
@@ -31,9 +32,7 @@ class GpuLab(lab.Lab):
         self.homes, self.nvml = directory / "homes", {}
         self.homes.mkdir(parents=True)
         for name in servers:
-            self.mounts[name] = {"home": self.homes}
-            if JUPYTER.exists():
-                self.mounts[name]["jupyter"] = JUPYTER
+            self.mounts[name] = {"home": self.homes} | {e.name: e for e in TOOLS if e.exists()}
 
     def __enter__(self):
         super().__enter__()
@@ -59,6 +58,7 @@ class GpuLab(lab.Lab):
             "nvidia-smi": f"echo {A100}\n" * GPUS,
             "jupyter": 'shift; exec /jupyter/bin/python -m jupyterlab "$@" '
             "--LabApp.news_url=None --LabApp.extension_manager=readonly",
+            "tensorboard": 'exec /tensorboard/bin/python -m tensorboard.main "$@"',
         }.items():
             self.write(name, f"local/bin/{program}", f"#!/bin/sh\n{script}\n", 0o755)
         self[name].sh("umount $(realpath /usr/bin/python3)")
