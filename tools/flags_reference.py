@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import sys
+from collections.abc import Collection
 
 from agent import flags as agent_flags
 from agent import mesos_flags as agent_mesos_flags
@@ -12,6 +14,8 @@ from frameworks.rdd import properties
 from master import flags as master_flags
 from master import mesos_flags as master_mesos_flags
 from mesos_py.config.flags import groups_of, reference_table
+from mesos_py.config.types import duration_s, port_number, size_bytes
+from mesos_py.security.flags import DaemonSecurityFlags
 
 HEAD = """\
 # Configuration
@@ -33,7 +37,11 @@ work-dir = "/var/lib/mesos-py/agent"
 resources = "cpus:4;mem:8192"
 ```
 
-Durations and sizes have units: `250ms`, `1m30s`, `512MB`. An invalid value or unknown flag stops the
+The variable of the master's `--offer-timeout` is `MESOS_PY_MASTER_OFFER_TIMEOUT`. The agent's and the tracker's variables
+are formed in the same way, with the prefixes `MESOS_PY_AGENT_` and `MESOS_PY_MAPREDUCE_TRACKER_`.
+
+A duration, such as `250ms` or `1h30m`, has the units `ns`, `us`, `ms`, `s`, `m`, `h`, `d` and `w`. A [size](cli.md#sizes),
+such as `512MB`, is in powers of 1024. A port is a number from 0 to 65535. An invalid value or unknown flag stops the
 daemon with exit code 2.
 
 - For the master and agent, `file://PATH` as a value stands for the content of that file, without surrounding whitespace.
@@ -46,6 +54,21 @@ daemon with exit code 2.
   missing table, unknown variables and resource names such as `cpu` produce a warning, at any log level.
 - In resource lists, `mem` and `disk` are in MB or have a unit: `mem:8GB`.
 - On its own, `--credentials` protects only the HTTP scheduler API. The gRPC port and the operator API stay open.
+"""
+
+
+# HEAD gives the syntax of these values, so the tables only name them.
+SHORT_KINDS = {
+    duration_s.allowed: "a duration",
+    size_bytes.allowed: "a size",
+    port_number.allowed: "a port",
+}
+
+
+SECURITY = """\
+## Common security flags
+
+The master, the agent and the MapReduce tracker take these flags, except that the tracker has no `--authenticate-*` flags.
 """
 
 
@@ -65,34 +88,46 @@ command line and as `MESOS_WORK_DIR` in the environment. A `MESOS_PY_*` variable
 warning. An *ignored* flag is logged as a warning. A *refused* flag stops the daemon with exit code 2, unless its value is
 false or the one in the table. See [migration](../operations/migrating-from-mesos.md).
 
+The tables omit the flags that keep their name and meaning, such as `--work_dir`, which is `--work-dir`.
+
 If `--resources` names a resource twice, the agent adds the amounts. If `--attributes` names an attribute twice, offers
 contain both values, but offer constraints test only the first value.
 
 | Variable | Handling |
 |---|---|
 | `LIBPROCESS_IP`, `LIBPROCESS_ADVERTISE_IP`, `LIBPROCESS_ADVERTISE_PORT` | used if the `MESOS_*` equivalent is not set |
-| `LIBPROCESS_SSL_ENABLED`, `SSL_ENABLED`, `LIBPROCESS_SSL_VERIFY_*CERT`, `LIBPROCESS_SSL_REQUIRE_*CERT` | refused |
+| `LIBPROCESS_SSL_*`, and `SSL_*` with `SSL_ENABLED` | [configure TLS](mesos-differences.md#flags-and-ports); a certificate check without `ENABLED` is refused |
 | `LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH` | refused |
 | any other `LIBPROCESS_*`, and any `MESOS_*` that is not a flag | ignored |
 """
 
 
+def without_unchanged(table: str) -> str:
+    """Drop the rows that only map a Mesos flag to the flag of the same name."""
+    unchanged = re.compile(r"\| (\S+) \| \1 \|  \|")
+    rows = table.splitlines(keepends=True)
+    return "".join(row for row in rows if not unchanged.match(row.replace("_", "-")))
+
+
 def mesos_tables() -> str:
     """List how each Mesos flag is handled."""
-    master, agent = master_mesos_flags.TABLE.markdown(), agent_mesos_flags.TABLE.markdown()
+    master = without_unchanged(master_mesos_flags.TABLE.markdown())
+    agent = without_unchanged(agent_mesos_flags.TABLE.markdown())
     return f"{MESOS}\n### mesos-master\n\n{master}\n### mesos-agent\n\n{agent}"
 
 
 def isolator_table() -> str:
-    """List how each Mesos isolator name is handled."""
-    rows = [f"| `{name}` | `{ours}` | |" for name, ours in isolators.EQUIVALENT.items()]
-    rows += [
-        f"| `{name}` | `{ours}` | warning: {why} |"
-        for name, (ours, why) in isolators.APPROXIMATE.items()
-    ]
-    rows += [f"| `{name}` | refused | not enforced |" for name in isolators.REFUSED]
+    """List how each Mesos isolator name is handled. Names with the same handling share a row."""
+    handling = {name: f"`{ours}` |" for name, ours in isolators.EQUIVALENT.items()}
+    for name, (ours, why) in isolators.APPROXIMATE.items():
+        handling[name] = f"`{ours}` | warning: {why}"
+    handling |= dict.fromkeys(isolators.REFUSED, "refused | not enforced")
+    names: dict[str, list[str]] = {}
+    for name in sorted(handling):
+        names.setdefault(handling[name], []).append(f"`{name}`")
+    rows = [f"| {', '.join(each)} | {how} |" for how, each in names.items()]
     return "\n".join(
-        ["### Isolator names\n", "| Mesos | mesos-py | Notes |", "|---|---|---|", *sorted(rows)]
+        ["### Isolator names\n", "| Mesos | mesos-py | Notes |", "|---|---|---|", *rows]
     )
 
 
@@ -107,26 +142,38 @@ def rdd_table() -> str:
     return "\n".join(rows)
 
 
-def flag_tables(flags: type, env_prefix: str) -> str:
-    """Render one table per flag group."""
-    groups = groups_of(flags)
-    if len(groups) == 1:
-        return reference_table(flags, env_prefix)
-    return "\n".join(
-        f"### {group or 'Options'}\n\n{reference_table(flags, env_prefix, group=group)}"
-        for group in groups
-    )
+def flag_table(flags: type, group: str | None = None) -> str:
+    """Render the flags of one group, or all flags."""
+    table = reference_table(flags, group=group)
+    for syntax, name in SHORT_KINDS.items():
+        table = table.replace(f"| {syntax} |", f"| {name} |")
+    return table
+
+
+def flag_tables(flags: type, common_rows: Collection[str]) -> str:
+    """Render one table per flag group, with a link in place of the common security flags."""
+    lines = []
+    for group in groups_of(flags):
+        rows = flag_table(flags, group).splitlines()
+        own = [row for row in rows if row not in common_rows]
+        lines += [f"### {group or 'Options'}\n", *own, ""]
+        if own != rows:
+            lines.append("See also the [common security flags](#common-security-flags).\n")
+    return "\n".join(lines)
 
 
 def page() -> str:
     """Render the whole page."""
-    master = flag_tables(master_flags.MasterFlags, master_flags.ENV_PREFIX)
-    agent = flag_tables(agent_flags.AgentFlags, agent_flags.ENV_PREFIX)
-    tracker = flag_tables(tracker_flags.TrackerFlags, tracker_flags.ENV_PREFIX)
+    security = flag_table(DaemonSecurityFlags)
+    common_rows = security.splitlines()[2:]
+    master = flag_tables(master_flags.MasterFlags, common_rows)
+    agent = flag_tables(agent_flags.AgentFlags, common_rows)
+    tracker = flag_tables(tracker_flags.TrackerFlags, common_rows)
     return (
         f"{HEAD}\n## `mesos-py master`\n\n{master.rstrip()}\n\n"
         f"## `mesos-py agent`\n\n{agent.rstrip()}\n\n"
         f"## `mesos-py mapreduce tracker`\n\n{tracker.rstrip()}\n\n"
+        f"{SECURITY}\n{security}\n"
         f"{RDD}\n{rdd_table()}\n\n"
         f"{mesos_tables()}\n{isolator_table()}\n"
     )
