@@ -44,6 +44,7 @@ nav:
   - Home: index.md
   - Tutorials:
       - quickstart.md
+      - tutorials/lab.md
       - tutorials/commands.md
       - tutorials/functions.md
       - tutorials/service.md

@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 _BLOCK = re.compile(r"(?:\sas\s`(\S+)`:\n\n)?^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _COMMAND = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 # A reader repeats these read-only commands until the cluster has caught up.
-_REPEATABLE = re.compile(r"mesos-py (tasks|logs|plan tree|job status)\b")
+_REPEATABLE = re.compile(r"mesos-py (tasks|logs|queue|plan tree|job status)\b")
 # A slow machine prints such progress messages where a fast machine does not.
 _PROGRESS = re.compile(r"^(mesos-py (run|job): .*waiting|.*no worker is running).*\n", re.MULTILINE)
 

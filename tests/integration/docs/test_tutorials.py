@@ -18,6 +18,10 @@ def test_quick_start_installs_the_same_environment_as_the_readme():
     assert blocks("sh", "README.md")[0] == install
 
 
+def test_lab_tutorial_prints_the_documented_output(project_directory):
+    follow("docs/tutorials/lab.md", project_directory)
+
+
 def test_commands_tutorial_prints_the_documented_output(tmp_path):
     follow("docs/tutorials/commands.md", tmp_path)
 
