@@ -1,4 +1,5 @@
 site_name: mesos-py
+site_description: Share a few GPU servers in a research group, without an administrator or Kubernetes
 site_dir: build/site
 use_directory_urls: false  # Links also work without a web server.
 
@@ -52,31 +53,32 @@ nav:
       - tutorials/framework.md
   - User guides:
       - guides/index.md
-      - Commands and jobs:
+      - Daily work on GPUs:
           - guides/choosing.md
           - guides/interactive.md
-          - guides/run.md
-          - guides/batch.md
-          - guides/many-jobs.md
+          - guides/gpus.md
+          - guides/projects.md
           - guides/queue.md
+          - guides/many-jobs.md
           - guides/notifications.md
           - guides/checkpoints.md
-          - guides/services.md
-          - guides/fixed-ports.md
           - guides/training.md
-      - Files, images and hardware:
-          - guides/projects.md
+      - Commands, files and images:
+          - guides/run.md
+          - guides/batch.md
           - guides/files.md
           - guides/secrets.md
           - guides/images.md
-          - guides/gpus.md
-          - guides/volumes.md
-      - Python, Spark, Dask, MPI and Slurm:
+      - Slurm, Python, Spark, Dask and MPI:
+          - guides/slurm.md
           - guides/functions.md
           - guides/spark.md
           - guides/dask.md
           - guides/mpi.md
-          - guides/slurm.md
+      - Services:
+          - guides/services.md
+          - guides/fixed-ports.md
+          - guides/volumes.md
       - Your own framework:
           - sdk/schedulers.md
           - sdk/shared-state.md

@@ -68,6 +68,10 @@ def main() -> None:
             page.get_by_text("Recently ended").wait_for()
             page.mouse.move(0, 0)
             page.screenshot(path=IMAGES / "console.png")
+            page.screenshot(
+                path=IMAGES / "console-gpus.png",
+                clip={"x": 208, "y": 12, "width": 1064, "height": 366},
+            )
             page.set_viewport_size({"width": 1280, "height": 837})
             page.get_by_role("link", name="large-batch").click()
             page.get_by_role("link", name="Run 1, instance 0", exact=True).click()
