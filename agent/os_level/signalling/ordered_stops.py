@@ -222,7 +222,16 @@ class _OrderedStop:
         if _key(process) in self._signalled:
             return
         if self._mode == "program" and not shapes.signals_its_children(process):
-            held = [e for e in table.children(process.pid) if self._is_candidate(table, e, pipes)]
+            children = table.children(process.pid)
+            held = [each for each in children if self._is_candidate(table, each, pipes)]
+            if held and not has_it and shapes.is_python_driver(process, children):
+                # `subprocess.run` sends SIGKILL to its child if a handler raises an exception. So
+                # the handler must run after the child has exited, like the trap of a shell.
+                send_quietly(process, signal.SIGSTOP)
+                self._signalled.add(_key(process))
+                self._suspended.append(Shell(process, held, has_trap=True))
+                self._signal(table, held[0], pipes)
+                return
             _suspend(held)
             self._held |= dict.fromkeys(held, time.monotonic() + _FORWARD_S)
         self._deliver(process, has_it=has_it)

@@ -27,6 +27,13 @@ def is_asleep(process: Process) -> bool:
     return stat_fields(process.pid)[:1] == [b"S"]
 
 
+def only_waits(process: Process) -> bool:
+    """Return whether a process has one thread, which is blocked until a child exits."""
+    return (
+        read(process, "wchan").startswith(b"do_wait") and _status_field(process, b"Threads") == b"1"
+    )
+
+
 def catches(process: Process, number: int) -> bool:
     """Return whether a process has a handler for a signal."""
     return _is_in_mask(process, b"SigCgt", number)

@@ -12,6 +12,7 @@ from agent.os_level.signalling.process_facts import (
     catches,
     is_asleep,
     is_fork,
+    only_waits,
     program_name,
     read,
 )
@@ -25,6 +26,8 @@ _POOL_WORKER: Final = re.compile(rb"from multiprocessing\.|\.loky\.")
 _SLURM_LAUNCHER: Final = b"from frameworks.slurm.node."
 # How many descendants to compare with a launcher's command line. The command is near the top.
 _MAX_COMPARED: Final = 8
+_OPTION: Final = re.compile(rb"--?\w[\w-]*")
+_COMM_BYTES: Final = 15
 
 
 def handles(process: Process, number: int) -> bool:
@@ -60,11 +63,9 @@ def runs_its_arguments(table: ProcessTable, process: Process, children: list[Pro
 
     For example, `conda run -n ml python train.py` has `python train.py` below its only child.
     """
-    own = _command(process)
-    if own and b" " in read(process, "cmdline").split(b"\0")[-2:][0] and catches(process, SIGTERM):
-        # A program with a handler may get a helper's command as one option, in quotes. If the
-        # process is a launcher after all, it shows that by forwarding the signal.
+    if _has_a_helper(process, children):
         return False
+    own = _command(process)
 
     def is_named(other: Process) -> bool:
         command = _command(other)
@@ -74,6 +75,30 @@ def runs_its_arguments(table: ProcessTable, process: Process, children: list[Pro
         is_named(child) or any(map(is_named, islice(table.descendants(child), _MAX_COMPARED)))
         for child in children
     )
+
+
+def is_python_driver(process: Process, children: list[Process]) -> bool:
+    """Return whether a process is a Python script that does nothing but wait for one command."""
+    if len(children) != 1 or not program_name(process).startswith(b"python"):
+        return False
+    return only_waits(process) and not _has_a_helper(process, children)
+
+
+def _has_a_helper(process: Process, children: list[Process]) -> bool:
+    """Return whether a process with a handler got a whole command as the value of an option.
+
+    Examples are `serve --helper ./cache` and `serve --helper "cache --port 1"`. If the process is a
+    launcher after all, it shows that by forwarding the signal.
+    """
+    words = read(process, "cmdline").split(b"\0")[:-1]
+    if len(words) < 2 or len(_command(process)) < 2 or not catches(process, SIGTERM):
+        return False
+    option, value = words[-2:]
+    # The kernel names a process after the executed file. In `torchrun --standalone train.py`, that
+    # file is the interpreter, so the last argument is not a whole command.
+    name = value.rpartition(b"/")[2][:_COMM_BYTES]
+    is_executed = any(read(each, "comm").strip() == name for each in children)
+    return b" " in value or (is_executed and bool(_OPTION.fullmatch(option)))
 
 
 def _command(process: Process) -> list[bytes]:

@@ -257,6 +257,8 @@ SWALLOWS = f"{START}); signal.signal(15, lambda *_: None); child.wait()"
 OPAQUE_LAUNCHERS = {
     "forwards": FORWARDS,
     "swallows": SWALLOWS,
+    "forwards-polling": FORWARDS.replace("wait()", "wait(1000)"),
+    "swallows-polling": SWALLOWS.replace("wait()", "wait(1000)"),
     "dies": f"{START}); child.wait()",
     "ignores": f"{START}); signal.signal(15, signal.SIG_IGN); child.wait()",
     "captures": f"{START}, stdout=subprocess.PIPE); child.communicate()",
@@ -300,14 +302,14 @@ def test_program_behind_a_real_launcher_gets_its_notice_and_saves(launcher, task
 @pytest.mark.parametrize("script", SCRIPTS)
 @pytest.mark.parametrize("kind", OPAQUE_LAUNCHERS)
 def test_program_behind_an_unknown_launcher_saves(task, kind, script, monkeypatch):
-    if kind == "forwards":
+    if kind.startswith("forwards"):
         monkeypatch.setattr(ordered_stops, "_FORWARD_S", 1000)
         monkeypatch.setattr(ordered_stops, "_SUSPEND_S", 1000)
     (task.directory / "script").write_text(script)
     task.start(sys.executable, "-S", "-c", OPAQUE_LAUNCHERS[kind])
 
     # Only a launcher that swallows the signal may use up half of the grace period.
-    assert_saved_first(task.stop(grace_s=0.1 if kind == "swallows" else 1e6), script)
+    assert_saved_first(task.stop(grace_s=0.1 if kind == "swallows-polling" else 1e6), script)
 
 
 @pytest.mark.parametrize(
@@ -377,7 +379,6 @@ def test_program_that_gets_a_helpers_command_as_an_option_is_signalled_first(tas
     assert task.reports[0].startswith("SIGTERM went to python")
 
 
-@pytest.mark.xfail(reason="the command line looks like that of a launcher", raises=AssertionError)
 def test_program_whose_last_argument_is_its_helper_is_signalled_first(task):
     (task.directory / "serve").write_text(
         "import os, signal, subprocess, sys\n"
@@ -391,9 +392,48 @@ def test_program_whose_last_argument_is_its_helper_is_signalled_first(task):
     assert task.reports[0].startswith("SIGTERM went to python")
 
 
-@pytest.mark.xfail(reason="subprocess.run kills its child on an exception", raises=AssertionError)
 def test_program_saves_below_a_python_driver_that_exits_in_its_handler(task):
     driver = "import signal, subprocess, sys; signal.signal(15, lambda *_: sys.exit())"
     task.start(sys.executable, "-S", "-c", f"{driver}; subprocess.run('./program')")
 
     assert "saved" in task.stop()
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_python_driver_cleans_up_after_its_program_and_starts_no_other(task, number):
+    (task.directory / "sweep").write_text(
+        "import signal, subprocess, sys\n"
+        "signal.signal(15, lambda *_: sys.exit())\n"
+        "try:\n    while True: subprocess.run('./program')\n"
+        "finally:\n    print('cleaned up', file=open('log', 'a'), flush=True)"
+    )
+    task.start("sh", "-c", f"{sys.executable} -S sweep; exit")
+
+    log = task.stop(number)
+
+    assert log[:3] == stopped(number.name)[:3]
+    assert sorted(log[3:]) == ["cleaned up", f"worker {number.name}"]
+
+
+def test_program_with_threads_is_signalled_before_the_command_that_it_waits_for(task):
+    (task.directory / "train").write_text(
+        "import os, signal, subprocess, threading\n"
+        "signal.signal(15, lambda *_: os._exit(0))\n"
+        "threading.Thread(target=threading.Event().wait).start()\n"
+        "subprocess.run('./program')"
+    )
+    task.start(sys.executable, "-S", "train")
+
+    assert task.stop() == stopped()
+    assert task.reports[0].startswith("SIGTERM went to python")
+
+
+def test_launcher_with_a_flag_before_its_script_is_not_signalled_first(task):
+    (task.directory / "torchrun").write_text(
+        "import signal, subprocess, sys\n"
+        "signal.signal(15, lambda *_: sys.exit())\n"
+        "subprocess.run([sys.executable, '-S', sys.argv[-1]], timeout=1000)"
+    )
+    task.start(sys.executable, "-S", "torchrun", "--standalone", "program")
+
+    assert task.stop() == stopped()
