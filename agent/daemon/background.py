@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 
+from agent.core.state.gpu_state import Reading
 from agent.daemon.confinement import usable_capacity
 from agent.daemon.foundation import Foundation
 from agent.daemon.registration import Registration
@@ -60,6 +61,10 @@ def monitor_health(
         parts.link.report_health(health.problems)
         parts.core.on_health(health.reason)
 
+    def on_readings(readings: Sequence[Reading]) -> None:
+        parts.shell.on_gpu_readings(readings)
+        base.devices.store_xids(parts.core.state.devices, parts.core.state.settings.boot_id)
+
     checks = ProcessChecks(parts.launcher, base.work_dir).by_name(flags.health_script)
     if parts.docker is not None:
         checks["docker"] = parts.docker.check
@@ -69,7 +74,7 @@ def monitor_health(
     watch = base.devices.watch(flags.health_interval_s, parts.shell.refresh_devices)
     tasks.run_essential("device monitor", watch)
     tasks.run(base.devices.create_nodes(flags.health_interval_s))
-    tasks.run_essential("GPU monitor", base.devices.monitor.run(parts.shell.on_gpu_readings))
+    tasks.run_essential("GPU monitor", base.devices.monitor.run(on_readings))
     tests = suspects.serve(parts.shell.suspects, flags.health_timeout_s, parts.shell.on_gpu_tested)
     tasks.run_essential("GPU tests", tests)
 

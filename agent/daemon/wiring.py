@@ -211,6 +211,7 @@ def _restore_core(
     core = AgentCore(core_settings, info, base.signer or RandomIds(), store)
     core.state.archive = base.history
     core.on_devices(base.devices.scan())
+    base.devices.restore_xids(core.state.devices, core_settings.boot_id)
     recovered = recovery.restore(core, base.checkpoint, store, info, base.work_dir)
     base.history.start(recovered=bool(recovered.agent_id))
     base.logins.executors.open(core.state)

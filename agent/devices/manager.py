@@ -118,9 +118,24 @@ class DeviceManager:
         aliases = next(known, [name])
         holds = {key: text for key, text in self._memo.holds.items() if key not in aliases}
         changed = replace(self._memo, holds=holds if reason is None else holds | {name: reason})
+        if reason is None:
+            changed = replace(changed, xids={k: v for k, v in changed.xids.items() if k != name})
         # Write first, so that the agent confirms only a change that survives a restart.
         memo.write(self._work_dir, changed)
         self._memo = changed
+
+    def restore_xids(self, pool: DevicePool, boot_id: str) -> None:
+        """Withhold the GPUs that have had a fatal Xid error since the host booted."""
+        for name, text in self._memo.xids.items():
+            boot, _, xid = text.partition(" ")
+            if boot == boot_id:
+                pool.conditions[name].xid = xid
+
+    def store_xids(self, pool: DevicePool, boot_id: str) -> None:
+        """Store the current Xid errors, because the driver reports each only once."""
+        # If the driver also reports a lasting error, the end of that error will show a reset.
+        held = ((n, each.xid) for n, each in pool.conditions.items() if each.xid and not each.error)
+        self._save(replace(self._memo, xids={name: f"{boot_id} {xid}" for name, xid in held}))
 
     def _save(self, changed: memo.Memo) -> None:
         before, self._memo = self._memo, changed
@@ -128,7 +143,7 @@ class DeviceManager:
             if changed != before:
                 memo.write(self._work_dir, changed)
         except OSError as error:
-            log.warning("cannot store the models of the GPUs", error=error)
+            log.warning("cannot store the state of the GPUs", error=error)
 
     def check(self, resources: Resources) -> None:
         """Raise InvalidValue if `resources` lists more devices than the agent has.

@@ -12,22 +12,24 @@ from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 
 NAME: Final = "devices.json"
-FORMAT: Final = 1
+FORMAT: Final = 2
 
 
 @dataclass(frozen=True)
 class Memo:
-    """Three tables by device name.
+    """Tables by device name.
 
     Attributes:
         holds: The operator's reason for deactivating a device.
         models: The product name, for a start at which the driver does not answer.
         slices: The resource of a MIG slice, which must not change while tasks run.
+        xids: The ID of the boot, a space, and the Xid error that withholds the GPU in that boot.
     """
 
     holds: dict[str, str] = field(default_factory=dict)
     models: dict[str, str] = field(default_factory=dict)
     slices: dict[str, str] = field(default_factory=dict)
+    xids: dict[str, str] = field(default_factory=dict)
 
 
 def read(work_dir: Path) -> Memo:

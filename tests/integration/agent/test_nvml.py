@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.core.recovery import Record
+from agent.core.state.device_pool import DevicePool
 from agent.core.state.gpu_state import Suspect
 from agent.core.state.journal import Kind
 from agent.devices import memo, nvidia, suspects
@@ -141,6 +142,20 @@ async def test_missing_uvm_node_is_created_with_nvidia_modprobe(nvml, tmp_path, 
     assert not manager.scan().devices[0].problem
 
 
+async def test_xid_error_outlasts_the_agent_until_a_reboot_or_reactivation(nvml, tmp_path):
+    async def restarted(boot_id):
+        manager = await opened(tmp_path)
+        manager.restore_xids(pool := DevicePool(manager.settings, Resources.of(gpus=1)), boot_id)
+        return manager, pool, pool.conditions["nvidia.com/gpu=0"]
+
+    manager, pool, condition = await restarted("first")
+    condition.xid = "Xid 48"
+    manager.store_xids(pool, "first")
+    assert [(await restarted(each))[2].xid for each in ("first", "second")] == ["Xid 48", ""]
+    manager.hold("nvidia.com/gpu=0", None)
+    assert not (await restarted("first"))[2].xid
+
+
 def test_devices_file_of_format_1_opens_whole(tmp_path):
     shutil.copy(Path(__file__).parents[2] / "fixtures/devices-format-1.json", tmp_path / memo.NAME)
     gpu, part = "nvidia.com/gpu=0", "nvidia.com/gpu=1:0"
@@ -149,7 +164,7 @@ def test_devices_file_of_format_1_opens_whole(tmp_path):
     )
 
 
-@pytest.mark.parametrize("text", ["", "[]", '{"holds": 1}', '{"format": 2}'])
+@pytest.mark.parametrize("text", ["", "[]", '{"holds": 1}', '{"format": 3}'])
 def test_damaged_or_newer_devices_file_is_refused_by_name(tmp_path, text):
     (tmp_path / memo.NAME).write_text(text)
     with pytest.raises(InvalidValue, match=memo.NAME):

@@ -131,6 +131,14 @@ def test_deactivated_gpu_stays_withheld_through_a_full_stop_of_its_agent(server)
     assert server.cluster.cli("deactivate", "a", "--gpu", "0").code == 2
 
 
+def test_gpu_stays_withheld_after_an_xid_error_when_its_agent_restarts(server):
+    server.nvml.set(1, xid=48)
+    until(lambda: server.causes()[0] == "hardware")
+    server.agent.stop()
+    server.agent.start()
+    assert parse_probe(server.cli("run", "--gpus", "1", server.gpus.probe)).usable == (2,)
+
+
 def test_dead_gpu_is_withheld_although_it_is_the_only_free_one(server):
     server.gpus.unplug(1)
     server.gpus.node(1).symlink_to("/dev/full")  # Unlike the other nodes, this one can be opened.
