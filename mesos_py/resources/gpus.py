@@ -23,6 +23,7 @@ UNKNOWN_SLICES: Final = "mig_slices"
 _MAX_COUNT: Final = 1_000_000
 _PROFILE: Final = re.compile(r"(\d+c\.)?\d+g\.\d+gb([.+-][a-z.]+)?")
 _REQUEST: Final = re.compile(r"(?:([a-z0-9][a-z0-9_.+ -]{0,49}):)?([0-9]{1,9})")
+_BEFORE_NUMBER: Final = re.compile(r"(?<=rtx)-(?=[0-9]+\b)")
 _BRANDS: Final = ("nvidia", "geforce", "tesla")
 # The default CPUs and MB: the least per task, the most per GPU, and per GPU if no agent has one.
 _LEAST: Final = {"cpus": 1, "mem": 128}
@@ -135,9 +136,10 @@ def has_model(attribute: str, model: str) -> bool:
     """Return whether all GPUs of an agent with this `gpu_model` are of the requested model.
 
     Every part of the request must be a part of the name, or several adjacent parts joined. So
-    "a100", "a100-80gb" and "a100sxm4" select "a100-sxm4-80gb", but "a10" does not.
+    "a100", "a100-80gb" and "a100sxm4" select "a100-sxm4-80gb", but "a10" does not. A bare number
+    belongs to the series before it, so "rtx-6000" does not select "rtx-pro-6000".
     """
-    wanted = set(_parts(model))
+    wanted = set(_parts(_BEFORE_NUMBER.sub("", "-".join(_parts(model)))))
     return all(wanted <= _runs(_parts(each)[:16]) for each in attribute.split("+"))
 
 

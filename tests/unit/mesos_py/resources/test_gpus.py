@@ -18,6 +18,8 @@ from mesos_py.v1 import types_pb2 as pb
     [
         (["NVIDIA A100-SXM4-80GB"], ["a100", "A100_80GB", "nvidia a100"], ["a10", "a100-40gb"]),
         (["NVIDIA GeForce RTX 3090"], ["3090", "rtx3090", "rtx-3090"], ["rtx4090", "nvidia"]),
+        (["NVIDIA RTX PRO 6000 Blackwell"], ["rtx-pro-6000", "pro6000"], ["rtx-6000", "rtx6000"]),
+        (["NVIDIA RTX 6000 Ada Generation"], ["rtx-6000", "rtx-6000-ada"], ["rtx-pro-6000"]),
         (["NVIDIA L40S"], ["l40s"], ["l4", "l40"]),
         (["NVIDIA A100-PCIE-40GB", "NVIDIA A100 80GB PCIe"], ["a100"], ["a100-80gb"]),
     ],
