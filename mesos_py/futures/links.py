@@ -147,7 +147,8 @@ class Link:
         while True:
             host = hosts[attempt % len(hosts)]
             try:
-                return *await self._connect(stack, tls, host=host, port=port), False
+                where = {"host": host, "port": port, "happy_eyeballs_delay": 0.25}
+                return *await self._connect(stack, tls, **where), False
             except (EOFError, OSError, UnicodeError) as error:
                 self._problems["direct"] = f"cannot connect to {host}:{port}: {error!r}"
             # Retry, because the task is reported as running before the worker listens on its port.

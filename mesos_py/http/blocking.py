@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from mesos_py.base.address import Address
+from mesos_py.base.dialing import dial
 from mesos_py.security.tls import tls_errors
 
 Connection: TypeAlias = http.client.HTTPConnection
@@ -27,8 +28,12 @@ def connection_to(
 ) -> Connection:
     """Return a connection that opens on first use, with TLS if there is a `context`."""
     if context is None:
-        return http.client.HTTPConnection(str(server), timeout=timeout_s)
-    return http.client.HTTPSConnection(str(server), timeout=timeout_s, context=context)
+        made = http.client.HTTPConnection(str(server), timeout=timeout_s)
+    else:
+        made = http.client.HTTPSConnection(str(server), timeout=timeout_s, context=context)
+    # The default spends the whole timeout on an address that drops packets.
+    vars(made)["_create_connection"] = lambda to, limit_s, _: dial(to[0], to[1], limit_s)
+    return made
 
 
 def request(

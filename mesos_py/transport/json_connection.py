@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address
+from mesos_py.base.dialing import dial
 from mesos_py.errors import TIMED_OUT, InternalError, InvalidValue, MasterUnreachable
 from mesos_py.transport import json_calls
 from mesos_py.transport.wire_errors import decode_error
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
 
 # A NAT gateway may silently drop a connection that is idle for long.
 _MAX_IDLE_S: Final = 10.0
-# How long to wait for one address of a host that has further addresses.
-_NEXT_ADDRESS_S: Final = 0.25
 
 
 class NotServed(Exception):
@@ -147,32 +146,11 @@ class JsonConnection:
 
 
 def _connect(address: Address, end_s: float) -> socket.socket:
-    """Connect to the first of a host's IP addresses that accepts. Raises OSError or NotServed."""
+    """Connect to the first of a host's IP addresses that accepts. Raises OSError."""
     # A host name is ASCII. Passing it as bytes avoids loading the IDNA codec.
     # As in gRPC, localhost means both loopback addresses, whatever /etc/hosts says.
     host = None if address.host == "localhost" else address.host.encode()
-    *others, last = socket.getaddrinfo(host, address.port, type=socket.SOCK_STREAM)
-    for each in others:
-        try:
-            limit_s = min(_NEXT_ADDRESS_S, _left_s(end_s))
-            return _dial(each[0], each[4], limit_s)
-        except TimeoutError:
-            # The route may be slow or broken. gRPC tries all addresses in parallel.
-            raise NotServed(address) from None
-        except OSError:
-            continue
-    return _dial(last[0], last[4], _left_s(end_s))
-
-
-def _dial(family: int, target: tuple[object, ...], timeout_s: float) -> socket.socket:
-    opened = socket.socket(family)
-    try:
-        opened.settimeout(timeout_s)
-        opened.connect(target)
-    except BaseException:
-        opened.close()
-        raise
-    return opened
+    return dial(host, address.port, _left_s(end_s))
 
 
 def _left_s(end_s: float) -> float:

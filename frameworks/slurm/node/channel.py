@@ -69,7 +69,8 @@ def _context(sandbox: str, *, is_server: bool) -> ssl.SSLContext:
 async def connect(sandbox: str, host: str, port: int) -> Channel:
     """Connect to another node."""
     tls = _context(sandbox, is_server=False)
-    return Channel(*await asyncio.open_connection(host, port, ssl=tls, limit=MAX_LINE))
+    opened = asyncio.open_connection(host, port, ssl=tls, limit=MAX_LINE, happy_eyeballs_delay=0.25)
+    return Channel(*await opened)
 
 
 async def listen(

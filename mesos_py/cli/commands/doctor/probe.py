@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import email.utils
 import http.client
-import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -16,6 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
 from mesos_py.base.address import Address, MasterAddress, parse_address
+from mesos_py.base.dialing import dial
 from mesos_py.cli.commands.doctor.facts import Candidate, Offset, Probe, Unknown
 from mesos_py.election.zookeeper.members import Member, State
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -117,7 +117,7 @@ class Prober:
     def _handshake(self, address: Address, context: ssl.SSLContext) -> Expiry:
         assert self._tls is not None
         with (
-            socket.create_connection((address.host, address.port), self._timeout_s) as plain,
+            dial(address.host, address.port, self._timeout_s) as plain,
             context.wrap_socket(plain, server_hostname=address.host) as connection,
         ):
             return server_expiry(self._tls, connection)
