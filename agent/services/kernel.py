@@ -39,14 +39,17 @@ class Kernel:
         self._table = ""
         # The routes of each service in the table, or None if an earlier process wrote them.
         self._applied: dict[str, rules.Routes | None] = {}
+        # The network isolators' tables from which those routes were computed.
+        self._port_tables: set[str] = set()
 
     def is_intact(self) -> bool:
         """Return whether the table and a route still exist. A firewall may delete tables."""
         try:
             nat.send("check the table", [rules.flush_chain(self._table, self._member)])
+            # After a flush, the isolator may restore its port mappings later than this table.
+            return _port_tables() <= self._port_tables and _has_route()
         except OSError:
             return False
-        return _has_route()
 
     def join(self, cluster_id: str) -> None:
         """Create or adopt the cluster's table. The next `apply` rewrites all services."""
@@ -62,6 +65,7 @@ class Kernel:
 
     def apply(self, services: Mapping[str, Service], hosts: Mapping[str, IPv4Address]) -> None:
         """Make the table forward exactly these services. `hosts` has the resolved host names."""
+        self._port_tables = _port_tables()
         table, inner = self._table, _containers(set(hosts.values()))
         wanted = {ip: _routes(each, hosts, inner) for ip, each in services.items()}
         for ip in wanted | self._applied:
@@ -96,6 +100,10 @@ def _tables() -> set[str]:
     return {each for each in nat.tables() if each.startswith(_TABLES)}
 
 
+def _port_tables() -> set[str]:
+    return {each for each in nat.tables() if each.startswith(names.table(""))}
+
+
 def _has_route() -> bool:
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         return not probe.connect_ex((str(RANGE[1]), 1))  # This sends nothing.
@@ -112,8 +120,7 @@ def _containers(hosts: set[IPv4Address]) -> dict[tuple[str, IPv4Address, int], E
         return {}
     own = {each.address for listed in interfaces.values() for each in listed}
     local = [each for each in hosts if each.is_loopback or str(each) in own]
-    tables = (nat.Nat(each) for each in nat.tables() if each.startswith(names.table("")))
-    mapped = (each for table in tables for each in table.ports())
+    mapped = (each for table in _port_tables() for each in nat.Nat(table).ports())
     return {(each.protocol, host, each.host_port): each for each in mapped for host in local}
 
 

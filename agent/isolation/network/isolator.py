@@ -13,7 +13,7 @@ import errno
 import os
 import socket
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
@@ -31,10 +31,12 @@ from agent.isolation.base import (
     AgentFacts,
     Container,
     Isolator,
+    Limitation,
     Preparation,
     Recovered,
     Usage,
 )
+from agent.isolation.disk.periodic import PeriodicWorkers
 from agent.isolation.network import addresses, links, names, namespaces, requests, rules
 from agent.isolation.network.nat import Nat, flush_conntrack
 from agent.isolation.network.requests import Kind, NetworkRequest, PortMapping
@@ -47,6 +49,8 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.isolation.network")
 
 DEFAULT_RANGE = "10.213.0.0/16"
+# How often to check that the nftables table still exists.
+_REPAIR_S = 2.0
 
 
 @dataclass(slots=True, eq=False)
@@ -88,6 +92,7 @@ class NetworkIsolator(Isolator):
         self._shared = _Shared(addresses.Pool(network), Nat(names.table(facts.agent_id)))
         self._lock = threading.Lock()
         self._members: dict[str, _Member] = {}
+        self._repairs = PeriodicWorkers(lambda _: self._repair(), "network", 1)
         # Before recovery, devices from a previous run may exist.
         self._recovered = False
         # Use a thread, because pyroute2's event loop would conflict with the caller's.
@@ -146,6 +151,10 @@ class NetworkIsolator(Isolator):
         if member is not None:
             _close_namespace(member)
 
+    def watch(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
+        if self.addresses(container_id) and not self._repairs:
+            self._repairs.add(self._bridge, _REPAIR_S)
+
     def update(self, container_id: str, resources: Resources) -> None:
         member = self._members.get(container_id)
         if member is None or member.address is None:
@@ -189,6 +198,7 @@ class NetworkIsolator(Isolator):
         self._members.pop(container_id, None)
 
     def close(self) -> None:
+        self._repairs.remove(self._bridge)
         with self._lock:
             if not len(self._shared.pool):
                 self._shared.ready = False
@@ -281,6 +291,14 @@ class NetworkIsolator(Isolator):
         links.make_bridge(self._bridge, alias, shared.pool.gateway, shared.pool.network)
         shared.nat.make(self._bridge, shared.pool.network, list(shared.holders.values()))
         shared.ready = True
+
+    def _repair(self) -> float:
+        """Recreate the table if a firewall has deleted it. Return the time to the next check."""
+        with self._lock:
+            if len(self._shared.pool) and not self._shared.nat.exists():
+                log.warning("recreating the port mapping table")
+                self._make_ready()
+        return _REPAIR_S
 
     def _map(self, member: _Member, requested: Sequence[Entry]) -> None:
         """Replace the container's port mappings."""
