@@ -134,5 +134,6 @@ def _cause_of(status: TaskStatus) -> str:
     if not outcomes.is_fault(status):
         return "lost"
     if status.state == task_states.TASK_KILLED:
-        return "killed"
+        # The master gives this reason when it reclaims idle GPUs for other work.
+        return "preempted" if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION else "killed"
     return "exit" if status.HasField("exit_status") else "error"

@@ -39,6 +39,7 @@ def test_idle_job_is_warned_then_stopped_for_waiting_work_and_not_repeated(world
 
     assert states(world, *jobs) == ["failed", "running", "running"]
     assert "left idle" in world.column(jobs[0], "message")[0]
+    assert world.column(jobs[0], "cause") == ["preempted"]
 
 
 def test_owner_gets_one_warning_without_notify_and_none_once_the_gpu_is_used(world, host, jobs):
