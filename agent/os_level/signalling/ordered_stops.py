@@ -154,7 +154,8 @@ class _OrderedStop:
 
     def describe(self) -> str:
         """Say which programs have been signalled so far."""
-        name = next((e.name for e in signal.Signals if e == self._number), f"signal {self._number}")
+        # The number of a real-time signal, as `sbatch` uses internally, would tell a user nothing.
+        name = next((e.name for e in signal.Signals if e == self._number), "the stop signal")
         return f"{name} went to {', '.join(self._names)}"
 
     def survivors(self) -> list[Process]:

@@ -396,7 +396,10 @@ class EngineListener:
         self, executor_id: str, reason: str, *, outputs_lost: bool, blame: bool
     ) -> None:
         def lose(now_s: float) -> None:
-            log.warning("executor lost", executor=executor_id, reason=reason)
+            if blame or outputs_lost:
+                log.warning("executor lost", executor=executor_id, reason=reason)
+            else:
+                log.info("executor ended", executor=executor_id, reason=reason)
             self._engine.core.executor_lost(
                 executor_id, reason, now_s, outputs_lost=outputs_lost, blame=blame
             )

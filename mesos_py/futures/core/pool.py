@@ -127,7 +127,9 @@ class CallPool(ExecutorPool):
         if not self._connected:
             return "no master is reachable"
         if self._suitable is not None and not self._suitable:
-            return f"no usable agent is large enough for a worker with {self.shape.resources}"
+            # After a failover, such an agent may exist and only have yet to register again.
+            size = self.shape.resources
+            return f"no agent large enough for a worker with {size} is connected and in service"
         return self._last_failure if self._failed_starts >= MAX_FAILED_STARTS else ""
 
     def needs(self, now_s: float) -> list[Need]:

@@ -437,3 +437,11 @@ def test_launcher_with_a_flag_before_its_script_is_not_signalled_first(task):
     task.start(sys.executable, "-S", "torchrun", "--standalone", "program")
 
     assert task.stop() == stopped()
+
+
+def test_report_does_not_give_the_number_of_a_real_time_signal(task):
+    task.start("./program")
+
+    task.stop(35)
+
+    assert task.reports[0] == "the stop signal went to program"
