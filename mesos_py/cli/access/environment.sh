@@ -16,3 +16,8 @@ fi
 export SHELL LANG="${LANG:-C.UTF-8}" PROMPT_DIRTRIM="${PROMPT_DIRTRIM:-2}"
 # A tmux server that started elsewhere on the host would run its windows with other GPUs.
 export TMUX_TMPDIR="${TMUX_TMPDIR:-${TMPDIR:-/tmp}}"
+# tmux starts login shells, whose profile replaces PATH. Restore the task's at the first prompt.
+if [ "$MESOS_PY_KEEP_PATH" ] || [ "$MESOS_SANDBOX" = /mnt/mesos/sandbox ]; then
+    _restore='[ "${_restored-}" ] || ! shopt -q login_shell || PATH=$MESOS_PY_TASK_PATH:$PATH _restored=1'
+    export MESOS_PY_TASK_PATH="$PATH" PROMPT_COMMAND="${PROMPT_COMMAND:-$_restore}"
+fi
