@@ -98,7 +98,7 @@ def test_bridged_service_answers_bridged_and_host_clients_on_every_agent(site):
 def test_bridged_service_answers_again_after_a_flush_on_its_host(site):
     server, client = site.add_agent("--isolation", "network"), site.add_agent()
     inner = {"command": f"{SERVER} 8000", "ports": [{"name": "http", "container": 8000}]}
-    site.apply(WEB | inner | {"network": "bridge", "require": {"hostname": server.address}})
+    site.apply(WEB | inner | {"require": {"hostname": server.address}})
     address = site.address_of("web")
     until(lambda: answers(client, address))
 
