@@ -36,6 +36,10 @@ _NOT_INHERITED = (
     *(f"MESOS_{each}" for each in _OF_TASK.split()),
     *("SLURMD_", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES", *MPI_BLOCKERS),
 )
+# Slurm's commands work in every job, so these prefixes are exported even with `--export=NONE`. The
+# variables locate the master and the submitter's credentials, and hold no credential themselves.
+_OF_CLIENT = "MASTER IDENTITY CA_FILE CERT_FILE KEY_FILE CREDENTIAL_FILE LOGIN_SOCKET"
+_ALWAYS_EXPORTED = ("SLURM_", *(f"MESOS_PY_{each}" for each in _OF_CLIENT.split()))
 # For these variables, the submitter's value overrides the agent's value.
 _DEFAULTS = ("HOME", "USER", "LOGNAME", "PATH", "TMPDIR", "PWD", "OLDPWD", "MESOS_PY_MASTER")
 # Variables that the agent sets but scripts must not see. Slurm does not set them, and servers and
@@ -77,7 +81,7 @@ def exports_all(export: str) -> bool:
 
 def select(export: str, own: Variables) -> Variables:
     """Return the variables that a value of `--export` asks for."""
-    kept = ("",) if exports_all(export) else ("SLURM_", "MESOS_PY_MASTER")
+    kept = ("",) if exports_all(export) else _ALWAYS_EXPORTED
     chosen = {name: value for name, value in own.items() if name.startswith(kept)}
     for entry in (entries := _entries(export)):
         name, has_value, value = entry.partition("=")

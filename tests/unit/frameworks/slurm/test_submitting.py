@@ -419,3 +419,8 @@ def test_size_variables_apply_only_to_a_new_job_of_srun():
     own = {"SLURM_NTASKS": "2", "SRUN_CPUS_PER_TASK": "3"}
     assert defaults.of_srun(own, is_step=False) == {"ntasks": "2", "cpus-per-task": "3"}
     assert defaults.of_srun(own, is_step=True) == {"cpus-per-task": "3"}
+
+
+def test_export_none_keeps_the_path_of_the_identity_but_no_token():
+    own = {"MESOS_PY_IDENTITY": "/home/ann/identity", "MESOS_PY_TOKEN": "t"}
+    assert list(environment.select("NONE", own)) == ["MESOS_PY_IDENTITY"]
