@@ -27,6 +27,7 @@ class Agent:
         system: The part of `used` that is held by the system jobs that the caller may see.
         hidden: The part of `used` that is held by roles that the caller may not see.
         kept_for_gpus: What a job without GPUs cannot use while all GPUs are free.
+        withheld_gpus: For each GPU that is withheld or missing, the reason.
     """
 
     id: str
@@ -41,6 +42,7 @@ class Agent:
     system: Mapping[str, float]
     hidden: Mapping[str, float]
     kept_for_gpus: Mapping[str, float] | None = None
+    withheld_gpus: tuple[str, ...] = ()
 
     def gpu_resource(self, model: str) -> str | None:
         """Return the agent's resource that serves a model or MIG profile, or None if none does."""
@@ -114,6 +116,12 @@ class ClusterCalls(Connection):
             system = self._system_resources(ids if sample and len(ids) <= MAX_FILTER_IDS else [])
         agents = (_agent(each, system[each["agent_info"]["id"]["value"]]) for each in found)
         return sorted(agents, key=lambda each: each.host)
+
+    def hosts_in_maintenance(self) -> list[str]:
+        """Return the machines that are down for maintenance, if the caller may see them."""
+        reply = self._repeat(lambda: self._calls.execute({"type": "GET_MAINTENANCE_STATUS"}))
+        down = reply.get("get_maintenance_status", {}).get("status", {}).get("down_machines", ())
+        return sorted(each.get("hostname") or each["ip"] for each in down)
 
     def roles(self) -> list[Role]:
         """Return the caller's default role, then the other roles that the caller may see.
@@ -211,6 +219,11 @@ def _agent(agent: Json, system: Iterable[Json]) -> Agent:
         system=_amounts(system),
         hidden=_amounts(hidden),
         kept_for_gpus=_amounts(agent.get("kept_for_gpus", ())) or None,
+        withheld_gpus=tuple(
+            each["problem"]
+            for each in agent.get("devices", ())
+            if each.get("resource") == "gpus" and each.get("withheld") and each.get("problem")
+        ),
     )
 
 

@@ -179,5 +179,7 @@ def nodes(client: JobClient, sample: int = 0, gpu_type: str = "") -> list[Node]:
         gpus = gpu_type and agent.gpu_resource(gpu_type)
         amounts = agent.total, agent.used, room, agent.kept_for_gpus or {}
         total, used, most, kept = (_size(each, gpus or "gpus") for each in amounts)
-        found.append(Node(agent.host, agent.attributes, state, total, used, most, kept, bool(gpus)))
+        node = Node(agent.host, agent.attributes, state, total, used, most, kept, bool(gpus))
+        reason = "; ".join(agent.problems.values()) if state == "drain" else ""
+        found.append(node._replace(withheld_gpus=agent.withheld_gpus, reason=reason))
     return found

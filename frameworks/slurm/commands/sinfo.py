@@ -29,6 +29,9 @@ def _table(options: Options) -> tables.Table:
     if "reservation" in options:
         return tables.Table(policies.lines(cluster.query(lambda c: c.reservations()), options), [])
     nodes, limits = cluster.query(lambda client: (cluster.nodes(client), client.time_limits()))
+    if "list-reasons" in options:
+        hosts = cluster.query(lambda client: client.hosts_in_maintenance())
+        nodes = partitions.with_maintenance(nodes, hosts)
     table = partitions.lines(nodes, options, limits)
     if options.keys() & {"long", "iterate"} and "noheader" not in options:
         table.insert(0, time.ctime())

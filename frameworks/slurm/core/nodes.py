@@ -42,6 +42,9 @@ class Node(NamedTuple):
     room: Size
     kept_for_gpus: Size = Size(0, 0, 0)
     has_gpu_type: bool = False
+    withheld_gpus: tuple[str, ...] = ()
+    # Why the node is not up, if that is known.
+    reason: str = ""
 
     def without_gpus(self) -> Node:
         """Return the node as a job that asks for no GPUs can use it."""

@@ -68,7 +68,21 @@ def _gpus(node: Node, size: Size) -> str:
 
 
 def _gres(node: Node) -> str:
-    return _gpus(node, node.total) if node.total.gpus else "(null)"
+    # Tools take Gres minus GresUsed for the number of free GPUs.
+    usable = node.total._replace(gpus=node.total.gpus - len(node.withheld_gpus))
+    return _gpus(node, usable) if node.total.gpus else "(null)"
+
+
+def _reason(node: Node) -> str:
+    if node.state == "up" and (gpus := node.withheld_gpus):
+        return f"{len(gpus)} GPU(s) withheld: {'; '.join(dict.fromkeys(gpus))}"
+    return node.reason or _REASONS.get(node.state, "")
+
+
+def with_maintenance(nodes: list[Node], hosts: list[str]) -> list[Node]:
+    """Add the machines that are down for maintenance, whose agents have left the cluster."""
+    down = [_NO_NODE._replace(host=each, state="down", reason="Maintenance") for each in hosts]
+    return [node for node in nodes if node.host not in hosts] + down
 
 
 def _tres(cpus: int, size: Size) -> str:
@@ -112,7 +126,7 @@ _FIELDS = (
     Field("L", "DefaultTime", "DEFAULTTIME", lambda g: _limit(g.limits.default, "n/a")),
     Field("T", "StateLong", "STATE", lambda g: _state(g.node)),
     Field("t", "StateCompact", "STATE", lambda g: _CODES.get(_state(g.node), "n/a")),
-    Field("E", "Reason", "REASON", lambda g: _REASONS.get(g.node.state, "none")),
+    Field("E", "Reason", "REASON", lambda g: _reason(g.node) or "none"),
     Field("n", "NodeHost", "HOSTNAMES", lambda g: g.node.host),
     Field("o", "NodeAddr", "NODE_ADDR", lambda g: g.node.host),
     Field("c", "CPUs", "CPUS", lambda g: int(g.node.total.cpus)),
@@ -159,7 +173,7 @@ def _default_format(nodes: list[Node], options: Options) -> str:
 
 def _matching(nodes: list[Node], options: Options) -> list[Node]:
     if "list-reasons" in options:
-        nodes = [node for node in nodes if node.state != "up"]
+        nodes = list(filter(_reason, nodes))
     if "dead" in options:
         nodes = [node for node in nodes if node.state == "down"]
     if "responding" in options:

@@ -139,6 +139,19 @@ def test_gpu_stays_withheld_after_an_xid_error_when_its_agent_restarts(server):
     assert parse_probe(server.cli("run", "--gpus", "1", server.gpus.probe)).usable == (2,)
 
 
+def test_sinfo_lists_a_withheld_gpu_and_a_machine_in_maintenance(server, tmp_path):
+    server.cli("deactivate", "a", "--gpu", "1")
+    server.cli("maintenance", "schedule", "spare", "--start", "now")
+    server.cli("maintenance", "down", "spare")
+    server.cli("slurm", "install", str(tmp_path / "bin"))
+    sinfo = tmp_path / "bin/sinfo", "-hRo", "%G %E"
+    listed = subprocess.check_output(sinfo, env=environment(server.cluster.address), text=True)
+    assert listed.splitlines() == [
+        "gpu:a100-sxm4-80gb:1 1 GPU(s) withheld: deactivated by an operator",
+        "(null) Maintenance",
+    ]
+
+
 def test_dead_gpu_is_withheld_although_it_is_the_only_free_one(server):
     server.gpus.unplug(1)
     server.gpus.node(1).symlink_to("/dev/full")  # Unlike the other nodes, this one can be opened.

@@ -214,3 +214,12 @@ def test_job_details_list_the_gpus_of_each_node():
     gang.resources = {"mem": 64, "gpus": 2}
     lines = queue.describe(jobs.of_listing(Listing([gang], "", 0))[0], 0, details=True)
     assert {"JOB_GRES=gpu:4", "  Nodes=b Mem=64 GRES=gpu:2"} <= set(lines)
+
+
+def test_sinfo_gives_reasons_for_withheld_gpus_and_machines_in_maintenance():
+    size = Size(4, 100, 4)
+    well = Node("a", {}, "up", size, Size(0, 0, 0), size)
+    nodes = [well, well._replace(host="b", withheld_gpus=("Xid 48",))]
+    options = sinfo.PARSER.parse(["-hRo", "%N|%G|%E"])[0]
+    found = partitions.lines(partitions.with_maintenance(nodes, ["c"]), options, TimeLimits())
+    assert found == ["b|gpu:3|1 GPU(s) withheld: Xid 48", "c|(null)|Maintenance"]
