@@ -322,6 +322,7 @@ def _on_revocation(s: State, framework: Framework, asked: AskedBack) -> None:
             continue
         what = f"may be preempted in {format_duration(max(0, asked.deadline_s - s.now.wall_s))}"
         notifications.on_preemption(s, job, job.attempts[task_id], what, reason)
+        job.attempts[task_id].notice = f"About to be preempted: {reason}", asked.deadline_s
         s.journal.seal()
         if evictions.needs_notice(job, job.attempts[task_id]):
             job.attempts[task_id].revocation = Revocation(asked.offer_id, asked.deadline_s, reason)

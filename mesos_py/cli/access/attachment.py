@@ -37,7 +37,8 @@ _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
 # Long enough for a program to see a size before the next one replaces it.
 _REDRAW_S: Final = 0.1
-_WARNING_POLL_S: Final = 30.0
+# Shorter than the default notice of a preemption, which is 5 s.
+_WARNING_POLL_S: Final = 4.0
 _MAX_PROBLEMS: Final = 4
 _CTRL_C: Final = b"\x03"
 

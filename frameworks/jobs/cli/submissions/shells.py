@@ -89,7 +89,7 @@ def _attach(
     from mesos_py.cli.access.attachment import attach
 
     def warning() -> str:
-        # A running shell has a message only if something is amiss, such as idle GPUs.
+        # A running shell has a message only if something is amiss, such as idle GPUs or a drain.
         with connect(master, _TIMEOUT_S, polls=True) as own:
             current = own.submission(number).records[record.index]
         return current.message if current.state == "running" else ""

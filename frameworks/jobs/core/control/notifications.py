@@ -25,6 +25,8 @@ _LEAD_SHARE: Final = 0.1
 _MIN_LEAD_S: Final = 600.0
 # The master can cancel a revocation. A preemption this long after the notice counts as a new one.
 _PREEMPTION_S: Final = 3600.0
+# The master repeats the notice of a drain every second, and does not announce a cancellation.
+_DRAIN_NOTICE_S: Final = 10.0
 _MAX_REASON_CHARS: Final = 300
 _ENDINGS: Final = {"succeeded": "has succeeded", "failed": "has failed"}
 
@@ -64,6 +66,8 @@ def on_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> None:
     """Report a drain, unless the drain waits for the task's time limit."""
     if attempt.overdue_s + job.spec.kill_grace_s > deadline_s:
         on_preemption(s, job, attempt, "is about to be preempted", "its agent is being drained")
+        text = f"About to be stopped, by {texts.moment(deadline_s)}: its agent is being drained"
+        attempt.notice = text, s.now.wall_s + _DRAIN_NOTICE_S
 
 
 def on_idle(s: State, job: Job, attempt: Attempt, idle: IdleGpus) -> None:

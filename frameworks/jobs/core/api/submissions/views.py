@@ -49,7 +49,8 @@ class Viewer:
         if indices is None:
             view["counts"] = progress.counts()
         else:
-            view["records"] = [_record(progress, index, cause) for index in indices]
+            wall_s = self._s.now.wall_s
+            view["records"] = [_record(progress, index, cause, wall_s) for index in indices]
         return view
 
     def _wait(self, job: Job) -> tuple[str, str]:
@@ -136,7 +137,7 @@ def _header(submission: Submission) -> Json:
     return view
 
 
-def _record(progress: Progress, index: int, wait_cause: str) -> Json:
+def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> Json:
     submission, state = progress.submission, progress.state_of(index)
     view: Json = {"index": index, "state": state}
     result, restarts = submission.results.get(index), submission.restarts(index)
@@ -144,6 +145,9 @@ def _record(progress: Progress, index: int, wait_cause: str) -> Json:
         restarts = progress.run.restarts
     if (attempt := progress.live.get(index)) is not None:
         view |= _live(submission, attempt)
+        notice, until_s = attempt.notice
+        if wall_s < until_s and attempt.is_up and progress.job and progress.job.spec.interactive:
+            view["message"] = notice
         if state == "stopping":
             view["cancelling"] = progress.is_cancelled(index)
     elif state == "pending":

@@ -293,3 +293,26 @@ def test_outputs_at_risk_are_reported_once_without_notify_and_outlive_the_job(wo
     assert not world.shell.core.state.jobs
     [row] = world.shell.peek("/submissions")["submissions"]
     assert row["warning"].endswith(f"too large. Fetch them with: mesos-py cp {number} DEST")
+
+
+def test_record_of_a_shell_warns_while_a_drain_waits():
+    world = World(1)
+    world.deploy(service())
+    number = world.submit("long", interactive=True)
+    world.run_for(2)
+    world.drain(world.alive()[0].host, 600)
+    world.run_for(60)
+
+    assert world.column(number, "state") == ["running"]
+    assert "being drained" in world.column(number, "message")[0]
+
+
+def test_record_of_a_shell_warns_before_a_preemption():
+    world = World(1)
+    number = world.submit("long", cpus=3, interactive=True)
+    world.run_for(2)
+    world.set_role("ml", guarantees={"cpus": 3})
+    world.submit("long", role="ml", cpus=3)
+
+    world.until(lambda: "About to be preempted" in world.column(number, "message")[0])
+    assert world.column(number, "state") == ["running"]
