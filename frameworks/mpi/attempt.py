@@ -165,13 +165,15 @@ class Attempt:
 
     def _task(self, number: int, command: str) -> TaskInfo:
         settings, share = self._settings, self.shares[number]
+        # The agent's default counts the CPUs of all ranks in the task.
+        threads = max(1, int(settings.request.each.scalar("cpus")))
         task = command_task(
             f"{settings.name}.{number}",
             f"mpi-{self._token[:8]}-{number}",
             share.agent_id,
             self._delivery.script + wrap_proxy(command.strip()),
             resources=scale_resources(settings.request.each, share.slots),
-            env={**self.mismatch.env, **settings.env},
+            env={"OMP_NUM_THREADS": str(threads), **self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._delivery.uris],
             container=settings.container,

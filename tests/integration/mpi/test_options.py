@@ -93,3 +93,10 @@ def test_proxies_form_one_gang_with_the_jobs_priority_and_end_at_its_time_limit(
     first, second = (unit_labels(each.labels) for each in tasks)
     assert first == second
     assert (first.need, first.priority, bool(first.gang)) == ("rank", 4, True)
+
+
+@pytest.mark.parametrize(("options", "threads"), [((), b"2"), (("-e", "OMP_NUM_THREADS=3"), b"3")])
+def test_each_rank_gets_threads_for_its_own_cpus_by_default(cluster, options, threads):
+    ranks = "-n", "2", "--ppn", "2", "--cpus", "2", "--no-prefix"
+    ended = job(cluster, *ranks, *options, "printenv", "OMP_NUM_THREADS")
+    assert ended.out.split() == [threads] * 2, ended.err
