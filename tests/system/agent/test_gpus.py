@@ -141,8 +141,8 @@ def test_gpu_stays_withheld_after_an_xid_error_when_its_agent_restarts(server):
 
 def test_sinfo_lists_a_withheld_gpu_and_a_machine_in_maintenance(server, tmp_path):
     server.cli("deactivate", "a", "--gpu", "1")
-    server.cli("maintenance", "schedule", "spare", "--start", "now")
-    server.cli("maintenance", "down", "spare")
+    server.cli("maintenance", "schedule", "--machine", "spare", "--start", "+1h")
+    server.cli("maintenance", "start", "spare")
     server.cli("slurm", "install", str(tmp_path / "bin"))
     sinfo = tmp_path / "bin/sinfo", "-hRo", "%G %E"
     listed = subprocess.check_output(sinfo, env=environment(server.cluster.address), text=True)

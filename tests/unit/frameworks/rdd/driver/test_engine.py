@@ -393,3 +393,10 @@ def test_broadcasts_and_files_are_stored_as_driver_blocks(program, tmp_path):
         program.engine.add_file("/", python=False)
     with pytest.raises(NotPicklable, match="a broadcast cannot be sent"):
         program.engine.broadcast({"lock": threading.Lock()})
+
+
+@pytest.mark.parametrize("blame", [False, True])
+def test_only_a_failed_executor_is_logged_as_lost(program, caplog, blame):
+    program.backend.lose("a", outputs_lost=False, blame=blame)
+    program.collect(program.source([1]))
+    assert ("executor lost" in caplog.text) == blame
