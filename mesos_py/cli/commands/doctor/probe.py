@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import email.utils
 import http.client
+import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -76,17 +77,16 @@ class Prober:
         self, address: Address, relay: Callable[[], socket.socket] | None
     ) -> tuple[socket.socket, bool]:
         """Return a connection, and whether it goes through the relay. Raises OSError."""
-        target = address.host, address.port
         if relay is not None and self._relay_mode != "never":
             if self._relay_mode != "always":
                 with contextlib.suppress(OSError):
-                    return socket.create_connection(target, DIRECT_S), False
+                    return dial(address.host, address.port, DIRECT_S), False
             try:
                 return relay(), True
             except MesosPyError as error:
                 if self._relay_mode == "always":
                     raise OSError(error.message) from None
-        return socket.create_connection(target, self._timeout_s), False
+        return dial(address.host, address.port, self._timeout_s), False
 
     def diagnose(self, address: Address) -> Probe:
         """Check whether a gRPC port fails because of an expired certificate.
