@@ -25,6 +25,7 @@ from master.allocator.placement import beside_gpus
 from master.allocator.quantities import (
     Quantities,
     add,
+    covers,
     least,
     scaled,
     subtract,
@@ -238,14 +239,24 @@ class _Search:
             if self._is_allowed(counts := self._assign(fitting)):
                 start_s = max(at_s, model.now_s)
                 self.bookings = [self._booking(*each, start_s) for each in counts.items()]
-                awaited = (r for r in releases[:number] if r.site in counts or self.is_for_rule)
-                self.bookings[0].waits_for = [each.task for each in awaited if each.task.task_id]
+                self.bookings[0].waits_for = self._awaited(releases[:number])
                 break
             # Checking limits and guarantees is slow, so check less often as more tasks are
             # released.
             next_try = number + number // 10
         model.undo(mark)
         return start_s
+
+    def _awaited(self, releases: list[_Release]) -> list[Tenant]:
+        """Return the tasks that must end first. The others would fit beside the booked work."""
+        slacks, found = {each.agent_id: dict(each.slack) for each in self.bookings}, []
+        for each in releases:
+            slack, held = slacks.get(each.site.agent.agent_id), each.task.reusable.scalars
+            if slack is not None and each is not releases[-1] and covers(slack, held):
+                add(slack, held, -1)
+            elif each.task.task_id and (slack is not None or self.is_for_rule):
+                found.append(each.task)
+        return found
 
     def _fitting(self, site: Site, room: Quantities) -> int:
         count = times_in(beside_gpus(self._wait.contender, site.agent, room), self._wait.size)

@@ -1,5 +1,7 @@
 """The queue of submissions: its listing, its controls, extensions and the time limits of roles."""
 
+import contextlib
+
 import pytest
 
 from frameworks.jobs.core.control import rights
@@ -162,6 +164,22 @@ def test_only_a_forced_extension_passes_an_obstacle(obstacle, message):
     extend_first_task(world, 7200, force=True)
 
     assert world.column(number, "timeout") == [7200]
+
+
+@pytest.mark.parametrize(("cpus", "fits_beside"), [(3, True), (4, False)])
+def test_task_that_fits_beside_the_booked_work_can_be_extended(cpus, fits_beside):
+    world = SubmissionWorld(1, 4)
+    number = world.submit("long", cpus=1, timeout="30m")
+    world.run_for(2)
+    world.submit("long", cpus=2, timeout="1h")
+    world.run_for(2)
+    world.submit(cpus=cpus, user="bob")
+    world.run_for(5)
+
+    with contextlib.suppress(Conflict):
+        extend_first_task(world, 7200)
+
+    assert world.column(number, "timeout") == [7200 if fits_beside else None]
 
 
 def test_inherited_default_limit_ends_submissions_and_named_jobs_but_not_services(world):
