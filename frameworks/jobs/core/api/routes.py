@@ -28,7 +28,7 @@ from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
 from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state import naming
-from frameworks.jobs.core.state.records import Job, short_name
+from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
@@ -154,6 +154,8 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     warnings += conversions + intake.doubts(document, spec)
     if "owner" not in body and version.owner != caller.principal:
         warnings += _describe_namesakes(s, caller, job)
+    if existing is None and name != spec.name:
+        warnings += _describe_twins(s, caller, version)
     is_new = not changes.is_current(job, version)
     details = {
         "created": existing is None,
@@ -194,6 +196,16 @@ def _describe_namesakes(s: State, caller: Caller, job: Job) -> list[str]:
     if not any(short_name(each.name) == job.name for each in others):
         return []
     return [f"name: this is the job of {job.current.owner!r}; --owner selects another owner's"]
+
+
+def _describe_twins(s: State, caller: Caller, new: Version) -> list[str]:
+    """Warn a person who has a job under one principal, and creates it again under another."""
+    return [
+        f"name: {each.current.owner!r} also runs a job {new.spec.name!r} as {new.user}; this is a "
+        "second job, which does not replace that job or take over its volumes"
+        for each in access.visible_jobs(s, caller)
+        if (short_name(each.name), each.current.user) == (new.spec.name, new.user)
+    ]
 
 
 def _check_state(job: Job, body: Json, *, allow_deleting: bool = False) -> None:

@@ -69,6 +69,13 @@ def test_name_means_the_callers_own_job_also_after_a_failover(world):
     assert [(each.command, each.env["MESOS_PY_JOB"]) for each in world.alive()] == [("v2", "web")]
 
 
+@pytest.mark.parametrize(("user", "warns"), [("ann", True), ("bob", False)])
+def test_second_job_of_one_name_and_unix_user_gets_a_warning(world, user, warns):
+    apply(world, "ann", service(user="ann"))
+    warnings = apply(world, "bob", service(user=user))["warnings"]
+    assert any("this is a second job" in each for each in warnings) == warns
+
+
 def test_listed_names_lead_back_to_the_listed_jobs(world):
     for each in ("ann", "bob"):
         apply(world, each, service())
