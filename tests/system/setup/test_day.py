@@ -188,10 +188,10 @@ def extend_training(day):
 
 
 def watch_gpu_use(day):
-    day.until_shown("bob", "mesos-py top --once", r"train.* 90% +2 +40")
+    day.until_shown("bob", "mesos-py top --once", r"train.* 90% +2 +20G")
     day.until_shown("ann", "mesos-py queue --gpus", r"90% +20.0/80 GB +@bob")
     page = day.lab.sh("ann", CONSOLE.replace("api/session", "api/home"))
-    assert len(re.findall(r'"utilization": ?0.9\b', page)) == 2
+    assert len(re.findall(r'"utilization": ?90\b', page)) == 2
 
 
 def restart_master_and_agents(day):
@@ -237,8 +237,8 @@ def finish_training(day):
     day.end("train")
     day.sh("bob", "mesos-py job wait train")
     (record,) = day.records("bob", "train")
-    assert (record["restarts"], record["peak_gpu_memory"]) == (0, 40 << 30)
-    assert 0 < record["gpu_utilization"] <= 0.9
+    assert (record["restarts"], record["peak_gpu_memory"]) == (0, 20 << 30)
+    assert 0 < record["gpu_utilization"] <= 90
     assert record["peak_memory"] > 0
 
 
