@@ -43,6 +43,13 @@ def missing_feature(agent: AgentInfo, features: Iterable[str]) -> str:
     return next((each for each in features if each not in agent.task_features), "")
 
 
+def remedy_for(feature: str) -> str:
+    """Say how an agent gets a feature that it lacks."""
+    # The process that sends stop signals outlives an upgrade for as long as it has tasks.
+    restart = ", and restart it while it has no tasks" if feature == "kill_mode" else ""
+    return f"upgrade the agent{restart}"
+
+
 def require_support(agents: Sequence[AgentInfo], option: str, feature: str) -> None:
     """Raise Refused if all agents lack a feature, which an older master would not notice."""
     if agents and all(feature not in each.task_features for each in agents):
@@ -57,5 +64,5 @@ def check_features(task: TaskInfo, agent: AgentInfo) -> None:
         reason = f"cannot run a task with {features[0]}, which needs a command task"
         raise InvalidValue("executor", task.executor.executor_id.value, reason)
     if missing := missing_feature(agent, features):
-        reason = f"has no support for {missing}; upgrade the agent"
+        reason = f"has no support for {missing}; {remedy_for(missing)}"
         raise InvalidValue("agent_id", task.agent_id.value, reason)

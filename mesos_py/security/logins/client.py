@@ -65,7 +65,10 @@ def ask_socket(path: Path, key: bytes) -> bytes:
             with connection.makefile("rb") as stream:
                 return stream.readline(_MAX_ANSWER_BYTES)
     except FileNotFoundError:
-        why = "it is not a login host; name one, as in `mesos-py login USER@HOST`"
+        why = (
+            "it is not a login host; name one, as in `mesos-py login USER@HOST`, or ask the "
+            "operator to turn on logins with `mesos-py security admit`"
+        )
     except OSError as error:
         why = f"its agent does not answer at {path} ({error.strerror or error})"
     return encode_answer({"unavailable": why})

@@ -196,7 +196,7 @@ def test_cluster_from_pip_and_tokens_is_taken_over_with_its_tasks(tmp_path, arch
         lab.sh("ops", f"{pip} security issue prod user ann --run-as ann --apply")
         tasks = start_tasks(lab, "a1", client=f"{pip} --identity prod/ann")
         assert "belongs to another cluster" in refusal(lab, f"{SETUP} m1 a1")
-        (output,) = lab.follow("upgrade.md", "Move from pip to the archive")
+        _, output = lab.follow("upgrade.md", "Move from pip to the archive")
         assert steps(output) == ["m1: upgrade the master", "a1: upgrade the agent"]
         assert interpreter(lab, "a1", "agent").startswith(release.RELEASES)
         lab["a1"].sh(f"systemctl stop mesos-py-agent; {pip} setup agent")

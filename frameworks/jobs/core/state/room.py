@@ -12,7 +12,7 @@ from frameworks.jobs.core.spec.task import TaskSpec
 from mesos_py.builders.volumes import volumes_in
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime
-from mesos_py.model.task_features import missing_feature
+from mesos_py.model.task_features import missing_feature, remedy_for
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
@@ -34,7 +34,7 @@ def _missing_support(task: TaskSpec, agent: AgentInfo) -> str:
     if task.runtime and lacks_runtime(agent, task.runtime):
         return f"no {task.runtime.description}"
     if task.features and (feature := missing_feature(agent, task.features)):
-        return f"no support for {feature} (upgrade the agent)"
+        return f"no support for {feature} ({remedy_for(feature)})"
     return ""
 
 

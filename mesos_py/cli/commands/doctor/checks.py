@@ -46,6 +46,12 @@ _SEE_LOG: Final = "See the agent's log."
 _EXPIRED: Final = Verdict(
     PROBLEM, "serves an expired certificate", "Follow the fix of the `certificate` check."
 )
+_OLD_WARDEN: Final = Verdict(
+    WARNING,
+    "still runs tasks through an older release, which kills tmux and other background programs "
+    "when an `exec` or SSH session ends",
+    "Run `mesos-py deactivate HOST`. Once it has no tasks, restart its agent and reactivate it.",
+)
 _HEALTH_FIXES: Final = {
     "work_dir": "Make the work directory writable, and look for disk errors in the kernel log.",
     "disk_space": _FREE_DISK,
@@ -190,6 +196,10 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
     yield "version", _version(record.version, leader.version)
+    # An agent that has terminals lacks kill_mode only while it keeps an older release's warden.
+    features = record.agent_info.task_features
+    if "terminal" in features and "kill_mode" not in features:
+        yield "upgrade", _OLD_WARDEN
     yield from _process(probe, now_s)
     yield "disk", _disk(probe.metrics)
     yield "cgroups", _isolation(probe.metrics)

@@ -94,9 +94,8 @@ class Survey:
         for given in (*(request.hosts or recorded), *request.masters):
             destinations.setdefault(self._key(given), self._inventory.destination(given))
         if not destinations:
-            raise InvalidValue(
-                "HOST", "", f"is required, because {request.directory} lists no hosts"
-            )
+            reason = f"is required, because {request.directory} (--security-dir) lists no hosts"
+            raise InvalidValue("HOST", "", reason)
         targets = {key: found for key, each in destinations.items() if (found := self._probe(each))}
         self._stop_after_failures()
 

@@ -67,6 +67,8 @@ def faults(findings):
     ("given", "expected"),
     [
         (agent(), ""),
+        (agent(agent_info={"task_features": ["terminal", "kill_mode"]}), ""),
+        (agent(agent_info={"task_features": ["terminal"]}), "upgrade warning"),
         (agent(probe(ahead_s=2.9)), ""),
         (agent(probe(ahead_s=4)), "clock warning"),
         (agent(probe(ahead_s=-3600)), "clock problem"),
