@@ -174,6 +174,8 @@ def run_scenario(scenario, a, b):
 
     upgrade(a)
     assert_unchanged()
+    findings = json.loads(cluster.cli("doctor", "--json").out)
+    assert [each["status"] for each in findings if each["check"] == "upgrade"] == ["warning"]
 
     # The stored secret and upload reach tasks that start after the upgrade.
     scenario.cli("job", "scale", "web", "2", "--wait")
