@@ -7,6 +7,7 @@ file when it starts, and runs until the test lets it end. A name that appears tw
 import json
 import os
 import re
+import shutil
 import sysconfig
 
 import pytest
@@ -236,6 +237,8 @@ def return_to_shell(day):
 def finish_training(day):
     day.end("train")
     day.sh("bob", "mesos-py job wait train")
+    for gpu in (0, 1):
+        day.lab.nvml[day.starts()["train"][0]].set(gpu, utilization=0, used_mb=0, compute={})
     (record,) = day.records("bob", "train")
     assert (record["restarts"], record["peak_gpu_memory"]) == (0, 20 << 30)
     assert 0 < record["gpu_utilization"] <= 90
@@ -260,6 +263,10 @@ def let_two_weeks_pass(day):
             scratch += sandbox.glob("scratch")
             for each in (path, sandbox, *sandbox.glob("std*")):
                 os.utime(each, (then_s, then_s))
+        # An agent trusts such dates only after it has run for 15 minutes.
+        (source,) = day.lab[host].root.glob("opt/*/*/python/lib/python3.??/*/agent/*/collector.py")
+        source.write_text(source.read_text() + "CLOCK_SETTLE_S = 0\n")
+        shutil.rmtree(source.with_name("__pycache__"))
         day.lab[host].sh("systemctl start mesos-py-agent")
     day.lab["gpu1"].sh("systemctl restart mesos-py-master")
     day.until_connected()
