@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import find, history, work
 from mesos_py.cli.names import MAX_LISTED
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
@@ -172,8 +173,10 @@ def live_task(client: OperatorClient, found: Work, index: int | None) -> Task:
         for row in work.request(client, "GET", "/submissions", query)["submissions"]:
             has_ended = "end_time" in (row if index is None else row["records"][0])
             name = found.number if index is None else f"{found.number}_{index}"
-            state = "has ended" if has_ended else "is still queued"
-            raise Conflict(f"submission {name} {state}; {see}")
+            if has_ended:
+                raise Conflict(f"submission {name} has ended; {see}")
+            cancel = f"cancel it with `mesos-py job cancel {name}`"
+            raise Conflict(f"submission {name} is still queued; {see}, or {cancel}")
     row = choose(job, index, None if found.is_gang else found.number)
     if not (tasks := client.tasks(row["framework_id"], row["task_id"])):
         raise NotFound("task", row["task_id"], "is not known to the master yet; try again")
@@ -215,7 +218,7 @@ def _preference(row: _Json) -> tuple[object, ...]:
 
 def _listed(rows: list[_Json]) -> str:
     listed = ", ".join(
-        f"{each['index']} ({each['state']} on {each['host']}, task {each['task_id']})"
+        f"{each['index']} ({each['state']} on {agent_name(each['host'])}, task {each['task_id']})"
         for each in rows[:MAX_LISTED]
     )
     return f"{listed} and {len(rows) - MAX_LISTED} more" if len(rows) > MAX_LISTED else listed

@@ -91,6 +91,8 @@ class Commands(click.Group):
             return found
         except click.UsageError as error:
             hint = did_you_mean(args[0], self.list_commands(ctx))
+            if args[0] in getattr(self.get_command(ctx, "job"), "commands", ()):
+                hint = f"; did you mean 'job {args[0]}'?"
             if not hint or error.message.startswith("No such option"):
                 raise
             raise click.UsageError(f"no such command {args[0]!r}{hint}", ctx) from None
@@ -181,12 +183,14 @@ def _broken_command(name: str, error: InvalidValue) -> click.Command:
     help="Credentials and defaults for a secure cluster.  [environment: MESOS_PY_IDENTITY]",
 )
 def group(identity: str | None = None) -> None:
-    """A resource manager for clusters of Linux machines.
+    """Share a research group's GPU servers, and run services and Mesos frameworks.
 
     \b
     Examples:
       mesos-py local --port 5060          # start a cluster on this machine
       mesos-py run -n 3 hostname          # run a command three times
+      mesos-py shell --gpus 1             # open a shell with a GPU
+      mesos-py queue                      # see what runs and what waits
       mesos-py job apply web.toml --wait  # deploy a service
 
     Clients find the master through --master or MESOS_PY_MASTER: host:port, a comma-separated list,

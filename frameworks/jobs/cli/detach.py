@@ -155,9 +155,9 @@ def _post(client: JobClient, request: Json, name: str, controls: Json, *, dry_ru
         if controls or not lacks_submissions(error):
             raise
     except InvalidValue as error:
-        if error.field != "timeout":
+        if error.field.partition(".")[0] not in ("timeout", "notify"):
             raise
-        raise InvalidValue("--time-limit", error.value, error.reason) from None
+        raise _naming_option(error) from None
     except TooLarge as error:
         if controls or "terminal" in job:
             raise
@@ -259,14 +259,19 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
     try:
         parse_job(job)
     except InvalidValue as error:
-        field = re.split(r"[.\[]", error.field.replace("notify.", "notify_"))[0]
-        option = f"--{field.replace('_', '-')}" if field in _MAPPED else error.field
-        raise InvalidValue(_OPTION_OF_FIELD.get(field, option), error.value, error.reason) from None
+        raise _naming_option(error) from None
     values: Json = {"env": env, "files": files}
     if spec.container is not None and "registry_config" in job:
         content = spec.container.mesos.image.docker.config.value.data
         values["registry_config"] = content.decode("utf-8-sig", errors="replace")
     return {"job": job, "secrets": values}
+
+
+def _naming_option(error: InvalidValue) -> InvalidValue:
+    """Convert an error about a job's field to an error about the option that sets the field."""
+    field = re.split(r"[.\[]", error.field.replace("notify.", "notify_"))[0]
+    option = f"--{field.replace('_', '-')}" if field in _MAPPED else error.field
+    return InvalidValue(_OPTION_OF_FIELD.get(field, option), error.value, error.reason)
 
 
 def _command_of(spec: Spec) -> str | list[str]:

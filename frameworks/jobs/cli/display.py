@@ -11,6 +11,7 @@ import click
 
 from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
 from mesos_py.errors import shortened
@@ -154,6 +155,8 @@ def _address(row: Row) -> str:
 
 _VERSION: Final = column("version", right=True)
 _INDEX: Final = column("index", right=True)
+_HOST: Final = Column("HOST", lambda row: agent_name(row["host"]))
+_NUMBER: Final = Column("NUMBER", lambda row: str(row["submission"] or ""), right=True)
 _RUN: Final = column("run", right=True)
 _TIME: Final = Column("TIME", lambda row: _moment(row["time"]))
 _JOBS: Final = (
@@ -168,7 +171,7 @@ _TASKS: Final = (
     _INDEX,
     _VERSION,
     Column("STATE", _task_state),
-    column("host"),
+    _HOST,
     Column("PORTS", lambda row: ",".join(f"{name}={port}" for name, port in row["ports"].items())),
     age_column("AGE", "start_time"),
     column("task_id", "TASK"),
@@ -199,7 +202,8 @@ _GPU_USAGE: Final = (
 _ENDED: Final = (
     _INDEX,
     _VERSION,
-    *map(column, ("state", "host")),
+    column("state"),
+    _HOST,
     column("exit_code", "EXIT", right=True),
     *USAGE,
     age_column("AGO", "end_time"),
@@ -249,8 +253,9 @@ def _orphan_remedy(orphans: Sequence[Row]) -> str:
 def show_jobs(reply: Json) -> None:
     """Print the list of jobs, and warn about tasks that belong to no job."""
     if reply["jobs"]:
-        shared = len({job["owner"] for job in reply["jobs"]}) > 1
-        table(reply["jobs"], (_JOBS[0], column("owner"), *_JOBS[1:]) if shared else _JOBS)
+        number = [_NUMBER] if any(job.get("submission") for job in reply["jobs"]) else []
+        owner = [column("owner")] if len({job["owner"] for job in reply["jobs"]}) > 1 else []
+        table(reply["jobs"], (_JOBS[0], *number, *owner, *_JOBS[1:]))
     else:
         click.echo("no jobs", err=True)
     if "warning" in reply:
@@ -274,6 +279,7 @@ def show_job(job: Json) -> None:
     counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [
         ("Job", f"{job['name']} ({job['type']})"),
+        ("Number", job.get("submission")),
         ("State", job["state"]),
         ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
         ("Owner", job["owner"]),

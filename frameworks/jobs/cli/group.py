@@ -274,6 +274,8 @@ def logs(master: str | None, timeout_s: float, **options: Any) -> int:
         job, run = _status_and_run(client, found)
         index = found.selection(options["index"])
         options |= {"name": job["name"], "index": index, "run": options["run"] or run}
+        # NUMBER_INDEX does not name the members of a gang, which share one index.
+        options["number"] = None if found.is_gang else found.number
     with (
         connect(master, timeout_s, polls=True) as poller,
         open_master(master, timeout_s) as operator,

@@ -13,7 +13,7 @@ from tempfile import SpooledTemporaryFile
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from frameworks.jobs.cli import display, waiting
-from frameworks.jobs.cli.log_tasks import MAX_TASKS, LogTask, TaskFinder, current
+from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, LogTask, TaskFinder, current
 from frameworks.jobs.protocol import Json
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.tasks.logs import parts_before, range_of_last_lines
@@ -58,6 +58,8 @@ class Options:
     lines: int | None
     prefix: bool | None
     from_stdout: bool = False
+    # The number of the submission, for NUMBER_INDEX prefixes.
+    number: int | None = None
 
 
 class _Log(NamedTuple):
@@ -107,6 +109,8 @@ class JobLogs:
         several = len(tasks) > 1 or (instances > 1 and options.index is None)
         self._prefix = several if options.prefix is None else options.prefix
         self._copy_all([each for each in started if each.state == "ended" or not follows])
+        if self._run and not options.earlier and self._is_active():
+            self._explain_endings(started)
         if follows:
             for each in job["waits"][:1] if not tasks else ():
                 display.say(f"waiting: {display.wait_reason(each)}")
@@ -159,6 +163,20 @@ class JobLogs:
             self._reported.add(text)
             display.say(f"incomplete: {text}")
 
+    def _title(self, task: LogTask) -> str:
+        attempt = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
+        if self._options.number is None or self._run != SUBMITTED_RUN:
+            return attempt
+        # With --all, the end of the task ID tells the attempts of one index apart.
+        return f"{self._options.number}_{attempt if self._options.earlier else task.instance}"
+
+    def _explain_endings(self, tasks: list[LogTask]) -> None:
+        """Say why tasks were killed or lost, which their own output does not show."""
+        ended = {each["task_id"]: each for each in self._job["ended"]}
+        for task in tasks:
+            if (row := ended.get(task.task_id)) and row["state"] in ("killed", "lost"):
+                display.say(display.with_message(f"note: {self._title(task)} {row['state']}", row))
+
     def _logs(self, tasks: list[LogTask]) -> list[_Log]:
         return [_Log(task, file, sink) for task in tasks for file, sink in self._sinks.items()]
 
@@ -179,8 +197,7 @@ class JobLogs:
         If the `with` block fails to read the output, report the error and continue. An unreachable
         master still raises MasterUnreachable.
         """
-        title = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
-        lines = Prefixed(f"{title} | ".encode())
+        lines = Prefixed(f"{self._title(task)} | ".encode())
 
         def write(data: bytes | Gap) -> None:
             if isinstance(data, Gap):

@@ -75,6 +75,8 @@ class Record:
     system_cpu_time: float | None = None
     gpu_utilization: float | None = None
     peak_gpu_memory: int | None = None
+    # Why the previous attempt ended, if the index is waiting or running again.
+    previous_message: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # An earlier release pickled fewer fields.

@@ -326,7 +326,9 @@ class SubmissionCalls(DefinitionCalls):
             each for each in listed if each.task_id.value in ids and each.state == TASK_RUNNING
         ]
         if not tasks:
-            raise Conflict(f"submission {number} has no running task to extend")
+            is_starting = any(e.cause == "starting" and e.task_id in ids for e in found.records)
+            advice = "; its tasks are still starting, so try again later" if is_starting else ""
+            raise Conflict(f"submission {number} has no running task to extend{advice}")
         self._repeat(lambda: self._operator.extend_tasks(tasks, seconds, force=force))
         return len(tasks)
 

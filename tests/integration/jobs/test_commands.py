@@ -60,7 +60,8 @@ def test_detached_run_gets_its_upload_and_reports_its_output_and_failure(cluster
     assert ended.code == 1
     assert "run 1 failed: 1/2 succeeded" in ended.err
     lines = output(cluster, "job", "logs", name).splitlines()
-    assert [(each[0], each.split(" | ")[1]) for each in lines] == [(n, "content") for n in "01"]
+    number = json.loads(output(cluster, "job", "status", "--json", name))["submission"]
+    assert lines == [f"{number}_{index} | content" for index in range(2)]
 
 
 def test_logs_show_every_instance_of_a_batch_once_while_it_runs_and_afterwards(cluster):

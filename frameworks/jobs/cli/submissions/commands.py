@@ -213,7 +213,8 @@ def _control(
     found = [targets.find(session.client, each, live=live, changes=True) for each in texts]
     given = ",".join(indices) if indices else None
     changes = []
-    for number, selection in [(e.submission.number, e.selection(given)) for e in found]:
+    for submission, selection in [(e.submission, e.selection(given)) for e in found]:
+        number = submission.number
         try:
             count = act(number, selection)
         except InvalidValue as error:
@@ -223,7 +224,8 @@ def _control(
         changes.append({"number": number, "count": count})
         if not session.as_json:
             noun = "index" if count == 1 else "indices"
-            click.echo(f"{verb} {count} {noun} of submission {number}")
+            part = "" if count == submission.count == 1 else f"{count} {noun} of "
+            click.echo(f"{verb} {part}submission {number}")
     return _finish(session, found, {"changes": changes}, waits=session.wait)
 
 

@@ -5,20 +5,24 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import fields
+from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.cli import display
 from frameworks.jobs.cli.display import age_column, column
 from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli.output import Column, Row, amount
 from mesos_py.errors import UnsupportedProtocol, shortened
 from mesos_py.resources.gpus import count_gpus
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import Dependency, JobClient, Record, Submission
+
+_SCREEN_ROWS: Final = 20
 
 
 def _flat(value: Submission | Record | Dependency) -> Json:
@@ -50,6 +54,19 @@ def _exit(record: Row) -> str:
     return f"signal {record['signal']}" if record["signal"] else amount(record["exit_code"])
 
 
+def _message(record: Row) -> str:
+    previous = record["previous_message"] and f"previous attempt: {record['previous_message']}"
+    return "; ".join(filter(None, (record["message"], previous)))
+
+
+def _merged(records: Sequence[Row]) -> Iterator[Row]:
+    """Merge the rows of consecutive indices that are otherwise equal, such as waiting indices."""
+    # An index minus its position stays the same for as long as the indices are consecutive.
+    for _, group in groupby(enumerate(records), lambda e: {**e[1], "index": e[1]["index"] - e[0]}):
+        first, *rest = (record for _, record in group)
+        yield {**first, "index": f"{first['index']}-{rest[-1]['index']}"} if rest else first
+
+
 _SUBMISSIONS: Final = (
     Column("NUMBER", lambda row: str(row["number"]), right=True),
     Column("NAME", lambda row: shortened(row["name"], 40)),
@@ -62,11 +79,11 @@ _RECORDS: Final = (
     Column("INDEX", lambda row: f"{row['number']}_{row['index']}"),
     *map(column, ("state", "cause")),
     Column("EXIT", _exit, right=True),
-    Column("HOSTS", lambda row: shortened(",".join(row["hosts"]), 60)),
+    Column("HOSTS", lambda row: shortened(",".join(map(agent_name, row["hosts"])), 60)),
     Column("DURATION", _duration, right=True),
     *display.USAGE,
     column("restarts", right=True),
-    column("message"),
+    Column("MESSAGE", _message),
 )
 
 
@@ -80,8 +97,13 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
     else:
         display.table(rows, _SUBMISSIONS)
         records = [each | {"number": row["number"]} for row in rows for each in row["records"]]
+        if len(records) > _SCREEN_ROWS:
+            records = list(_merged(records))
         has_gpus = any(count_gpus(each.resources) for each in submissions)
         display.section("indices", records, display.with_gpus(_RECORDS, has_gpus))
+        if len(records) > _SCREEN_ROWS and len(rows) == 1:
+            # Repeat the summary, which has scrolled off the screen.
+            display.section("summary", rows, _SUBMISSIONS)
         for each in submissions:
             if each.warning:
                 display.say(f"warning: {each.warning}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
@@ -54,17 +55,28 @@ def find(
     """
     if match := NUMBER.fullmatch(text):
         # Only a submission will do, so ignore a job whose name is this number.
-        submission = client.submission(int(match[1]), records=False)
+        if not (listed := client.submissions([int(match[1])], records=False).submissions):
+            raise NotFound("submission", text, _why_missing(client, text))
+        submission = listed[0]
         return Target(submission, index_in(text, submission.number, submission.count, field))
     found = work.resolve(client.request, text, live=live, kind="submission")
     if found is None or found.number is None:
         # A master before 0.5.0 does not resolve the name of a deleted job.
         if not (former := client.submissions(job=text, records=False).submissions):
-            raise NotFound("submission", text)
+            raise NotFound("submission", text, _why_missing(client, text))
         return Target(former[-1], None)
     if changes:
         work.require_certain(found, text)
     return target_of(client, found)
+
+
+def _why_missing(client: JobClient, text: str) -> str:
+    if match := re.fullmatch(r"([0-9]+)_\[?([0-9]+[-,][-,0-9]+)]?", text):
+        return f"to cancel or requeue several indices, write `{match[1]} --index {match[2]}`"
+    if (found := work.resolve(client.request, text)) and found.job:
+        return f"is a named job, not a submission; to stop it, use `mesos-py job stop {found.job}`"
+    # Work that the caller may not view gets the same answer as work that does not exist.
+    return "you have no such submission"
 
 
 def target_of(client: JobClient, found: Work) -> Target:

@@ -50,7 +50,7 @@ def command(
     from mesos_py.cli import instances
     from mesos_py.cli.copying import sweeps
     from mesos_py.cli.copying.copier import Copier, Origin
-    from mesos_py.model.task_states import TASK_FINISHED, short_name
+    from mesos_py.model.task_states import TASK_FINISHED, is_preempted, short_name
 
     def origin_of(task: Task) -> Origin:
         return Origin(task.framework_id.value, task.task_id.value, task.agent_id.value)
@@ -58,6 +58,8 @@ def command(
     def check(task: Task | None, path: str) -> None:
         if task is None:
             copier.warn(path, "the index has not started, or its task is no longer known")
+        elif any(map(is_preempted, task.statuses)):
+            copier.warn(path, "the task has not succeeded; it was preempted")
         elif task.state != TASK_FINISHED:
             copier.warn(path, f"the task has not succeeded; its state is {short_name(task.state)}")
 

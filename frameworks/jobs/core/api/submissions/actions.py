@@ -144,8 +144,10 @@ def _requeue(call: _Call) -> Json:
     access.require_launch(s, call.caller, reruns.version_for(job, run))
     cancelled = index_sets.unpack(run.cancelled)
     # A program that requeues itself on its stop signal must not undo a cancellation.
-    if any(run.end_s or index_sets.has(cancelled, each.index) for each in call.tasks()):
-        raise Conflict(f"submission {number} is being stopped; wait until its tasks have ended")
+    for each in call.tasks():
+        if run.end_s or index_sets.has(cancelled, each.index):
+            name = f"{number}_{each.index}" if call.progress.submission.count > 1 else number
+            raise Conflict(f"submission {name} is being stopped; wait until it has ended")
     ended = call.in_state("failed", "cancelled") if only_failed else call.in_state(*ENDED)
     live = [] if only_failed else call.tasks()
     if call.progress.is_gang and run.end_s is None:

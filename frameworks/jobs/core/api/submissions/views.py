@@ -11,7 +11,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.results import usage_view
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
-from frameworks.jobs.core.submissions.progress import Progress
+from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.base.local_hosts import agent_name
 
 # A reply explains why at most this many submissions are waiting, because each explanation scans all
@@ -167,6 +167,8 @@ def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> J
         }
     if restarts:
         view["restarts"] = restarts
+        if result is not None and result.message and state not in ENDED:
+            view["previous_message"] = "requeued" if result.cause == "requeued" else result.message
     return view
 
 

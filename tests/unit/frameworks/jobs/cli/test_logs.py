@@ -89,3 +89,29 @@ def test_streams_stay_apart_unless_only_one_is_selected(capfdbinary, stdout, std
     options = Options(None, "a", None, None, False, False, stderr, None, None, stdout)
     assert JobLogs(job, None, client, options).show() == 0
     assert tuple(capfdbinary.readouterr()) == wanted
+
+
+@pytest.mark.parametrize(("earlier", "prefix"), [(False, b"6_2"), (True, b"6_2.x")])
+def test_submission_output_is_prefixed_with_number_and_index(capfdbinary, earlier, prefix):
+    run = {"run": 1, "state": "running", "instances": 3, "succeeded": 0, "failed": 0}
+    job = {"type": "batch", "task_prefix": "a.", "runs": [run], "tasks": [], "framework_ids": []}
+    job["ended"] = [row("a.1.2.x", 2, "killed") | {"message": "Preempted"}]
+    client = operator()
+    client.read_log.side_effect = [[LogPart(0, b"epoch 1\n")], []]
+    options = Options(None, "a", None, None, earlier, False, False, None, None, number=6)
+    assert JobLogs(job, None, client, options).show() == 0
+    captured = capfdbinary.readouterr()
+    assert captured.out == prefix + b" | epoch 1\n"
+    assert (b"note: 6_2 killed: Preempted" in captured.err) != earlier
+
+
+def test_tail_of_a_growing_log_prints_only_the_requested_lines(capfdbinary, monkeypatch):
+    job = {"type": "service", "task_prefix": "a.", "runs": [], "ended": [], "instances": 1}
+    job["tasks"] = [row("a.0.0.x", state="running")]
+    # The log had three lines when the command measured it.
+    monkeypatch.setattr("mesos_py.cli.commands.tasks.logs.end_of", lambda *_: 6)
+    client = operator()
+    client.read_log = lambda *_, offset, **__: [LogPart(offset, b"1\n2\n3\n4\n5\n"[offset:])]
+    options = Options(None, "a", None, None, False, False, False, 2, None, True)
+    assert JobLogs(job, None, client, options).show() == 0
+    assert capfdbinary.readouterr().out == b"2\n3\n"

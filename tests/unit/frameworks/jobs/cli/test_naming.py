@@ -1,6 +1,7 @@
 """How commands resolve names, against a simulated cluster."""
 
 import json
+import re
 
 import pytest
 
@@ -121,7 +122,7 @@ def test_missing_live_task_is_reported_as_queued_ended_or_unknown(lab):
         with pytest.raises(Conflict, match="has ended"):
             lab.live(text)
     for text in ("held", "5_1"):
-        with pytest.raises(Conflict, match="is still queued"):
+        with pytest.raises(Conflict, match=r"is still queued.*`mesos-py job cancel \d"):
             lab.victim(text)
     with pytest.raises(NotFound):
         lab.live("absent")
@@ -193,3 +194,26 @@ def test_master_without_the_resolver_still_finds_jobs_and_numbers(lab, cli, monk
     assert [cli("job", "status", each).code for each in ("1_1", "sweep-1", "sweep")] == [0, 0, 1]
     assert "too old" in cli("job", "exec", "1_1", "true").err
     assert cli("job", "cancel", "sweep-1").code == 0
+
+
+def test_status_says_that_an_index_was_preempted_while_it_waits_and_runs_again(lab, cli):
+    lab.submit("run_s=9999", cpus=4, instances=3)
+    lab.run_for(10)
+    urgent = lab.submit("run_s=9999", cpus=4, priority=1)
+    lab.until(lambda: lab.column(urgent, "state") == ["running"])
+    assert re.search(r"1_\d +pending .* previous attempt: Preempted", cli("job", "status", "1").out)
+
+    assert cli("job", "cancel", str(urgent)).out == f"cancelled submission {urgent}\n"
+    lab.until(lambda: lab.column(1, "state") == ["running"] * 3)
+    assert re.search(r"1_\d +running .*previous attempt: Preempted", cli("job", "status", "1").out)
+
+
+def test_job_list_shows_the_number_of_a_submission(lab, cli):
+    lab.start()
+    assert [row[:2] for row in cli("job", "status").table] == [["NAME", "NUMBER"], ["sweep-1", "1"]]
+
+
+def test_refused_requeue_names_the_index_that_is_stopping(lab, cli):
+    lab.start(command="run_s=500 stop_s=50", instances=3, kill_grace="1m")
+    lab.act(1, "cancel", indices="2")
+    assert "submission 1_2 is being stopped" in cli("job", "requeue", "1_2").err

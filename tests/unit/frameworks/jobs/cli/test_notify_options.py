@@ -28,5 +28,5 @@ def test_options_set_the_notify_field(cli, scheduler, command, options, field):
 
 def test_notify_is_refused_without_detach_or_a_channel(cli, scheduler):
     assert "--notify requires --detach" in cli("run", "--notify", "true").err
-    assert "no notification channel is configured" in cli("run", "-d", "--notify", "true").err
+    assert "--notify: True: no notification channel" in cli("run", "-d", "--notify", "true").err
     assert not scheduler.state.jobs

@@ -151,3 +151,34 @@ def test_old_master_takes_detached_runs_but_no_submissions(cli, submit, old_mast
     assert [cli("run", "-d", "true").code, cli("job", "status").code] == [0, 0]
     for ended in (submit(), cli("job", "submissions"), cli("run", "-d", "--after", "1", "true")):
         assert "too old for submissions" in ended.err
+
+
+def test_status_of_a_long_array_merges_equal_rows_only_in_the_table(cli, submit):
+    submit(fields="instances = 400")
+    cli("job", "cancel", "1_7")
+    rows = [line.split()[:2] for line in cli("job", "status", "1").out.splitlines()[5:]]
+    assert rows == [["1_0-6", "pending"], ["1_7", "cancelled"], ["1_8-399", "pending"]]
+    assert len(cli("job", "status", "1", "--json").json["submissions"][0]["records"]) == 400
+
+
+def test_status_that_fills_the_screen_ends_with_the_summary(cli, submit):
+    submit(fields="instances = 30")
+    cli("job", "cancel", "1", "--index", ",".join(map(str, range(0, 30, 2))))
+    assert "15 cancelled" in cli("job", "status", "1").out.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "advice"),
+    [
+        ("job cancel 9", 1, "you have no such submission"),
+        ("job cancel absent", 1, "you have no such submission"),
+        ("job cancel 1_10-399", 1, "`1 --index 10-399`"),
+        ("job cancel a", 1, "`mesos-py job stop a`"),
+        ("cancel 1", 2, "did you mean 'job cancel'?"),
+    ],
+)
+def test_failed_cancel_says_what_to_write(cli, apply, line, code, advice):
+    apply()
+    ended = cli(*line.split())
+    assert ended.code == code
+    assert advice in ended.err
