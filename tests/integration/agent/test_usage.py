@@ -108,7 +108,7 @@ def test_top_command_lists_container_usage_with_the_busiest_first(cluster, frame
     hosts = top(cluster, "--by", "agent", "--sort", "name")
     assert [(row["name"], row["containers"]) for row in hosts] == [("a", 1), ("b", 1)]
     table = cluster.cli("top", "--once", "--interval", "100ms").out.decode().splitlines()
-    assert table[0].split()[:4] == ["CONTAINER", "FRAMEWORK", "HOST", "CPU"]
+    assert table[0].split()[:5] == ["CONTAINER", "USER", "FRAMEWORK", "HOST", "CPU"]
     assert len(table) == 3
 
 

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from mesos_py.cli import completers, output
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.cli import completers, output, queue_text
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import InvalidValue, Refused, Unavailable
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -143,6 +145,8 @@ class Looks:
         self.group = group
         self._order = order
         self._last: Response.GetUsage | None = None
+        # The submission number and user of each container, by container ID.
+        self._owners: dict[str, Row] = {}
         self.rows: list[Row] = []
         # Warnings about data that is missing from the rows.
         self.remarks: list[str] = []
@@ -153,6 +157,10 @@ class Looks:
 
         found = self._client.usage(self._framework_id, self._agent_id, agents_s=AGENTS_S)
         rows = usage.rows(self._last, found, self._names(found))
+        if self.group == "container":
+            if any(row["container_id"] not in self._owners for row in rows):
+                self._owners = self._find_owners(rows)
+            rows = [{**row, **self._owners[row["container_id"]]} for row in rows]
         self.rows = list(usage.ordered(usage.summed(rows, self.group), self._order))
         self.remarks = [f"missing: {each.reason}" for each in found.missing]
         if found.left_out:
@@ -160,6 +168,25 @@ class Looks:
                 f"{found.left_out} more containers; filter with --framework or --agent"
             )
         self._last = found
+
+    def _find_owners(self, rows: Sequence[Row]) -> dict[str, Row]:
+        from mesos_py.cli.rows import task_number
+
+        entries, tasks = [], []
+        # The right to see usage does not include the right to list work.
+        with contextlib.suppress(Refused):
+            entries = (queue_text.fetch(self._client) or {}).get("entries", [])
+            if any(each["number"] for each in entries):
+                tasks = self._client.tasks(self._framework_id, max_completed=0)
+        users = {each["framework_id"]: each["user"] for each in entries}
+        numbers = {(t.framework_id.value, t.task_id.value): task_number(t) for t in tasks}
+        return {
+            row["container_id"]: {
+                "number": numbers.get((row["framework_id"], row["executor_id"])),
+                "user": users.get(row["framework_id"]),
+            }
+            for row in rows
+        }
 
     def _names(self, found: Response.GetUsage) -> Names:
         from mesos_py.usage import Names
@@ -216,10 +243,13 @@ def _headline(looks: Looks, shown: int) -> RenderableType:
 def columns(listed: Sequence[Row], group: str) -> list[Column]:
     """Return the columns of the usage table, omitting optional ones that have no data."""
     title = {"container": "CONTAINER", "framework": "FRAMEWORK", "agent": "AGENT"}[group]
-    first = [Column(title, lambda row: row["name"])]
+    first = [Column(title, lambda row: agent_name(row["name"]))]
     if group == "container":
+        number = Column("NUMBER", lambda row: row.get("number") or "")
+        user = Column("USER", lambda row: row.get("user") or "")
+        first += (each for each in (number, user) if any(map(each.text, listed)))
         first.append(Column("FRAMEWORK", lambda row: row["framework"], loose=True))
-        first.append(Column("HOST", lambda row: row["hostname"]))
+        first.append(Column("HOST", lambda row: agent_name(row["hostname"])))
     else:
         first.append(Column("COUNT", lambda row: str(row["containers"]), right=True))
     numbers = [

@@ -88,15 +88,17 @@ def command(
 
 
 def _preview(client: OperatorClient, agent: Response.GetAgents.Agent, within_s: float) -> list[str]:
+    from mesos_py.cli import queue_text
     from mesos_py.cli.commands.maintenance.drain_preview import preview
 
     if not agent.running_tasks:
         return []
     try:
         tasks = client.tasks(max_completed=0)
+        entries = (queue_text.fetch(client) or {}).get("entries", [])
     except Refused:  # The caller may lack the right to list tasks.
-        tasks = []
-    return list(preview(agent, client.agents(), tasks, within_s, time.time()))
+        tasks, entries = [], []
+    return list(preview(agent, client.agents(), tasks, within_s, time.time(), entries))
 
 
 def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:

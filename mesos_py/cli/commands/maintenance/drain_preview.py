@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from mesos_py.cli import queue_text
+from mesos_py.cli.output import Row
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.task_units import unit_labels
@@ -24,10 +26,12 @@ def preview(
     tasks: Iterable[Task],
     within_s: float,
     wall_s: float,
+    entries: Sequence[Row] = (),
 ) -> Iterator[str]:
     """Yield one line for each way in which the drain affects tasks.
 
-    The check for room ignores placement rules and role limits.
+    `entries` are the rows of the queue, which supply numbers and users. The check for room ignores
+    placement rules and role limits.
     """
     agent_id = agent.agent_info.id.value
     live = [task for task in tasks if not is_terminal(task.state)]
@@ -41,6 +45,8 @@ def preview(
         f"finds no room elsewhere, so after {duration_text(within_s / 2)} it preempts the cheapest "
         "batch work of users above their share, or else of the owner, for"
     )
+    titles = {(each["framework_id"], each["job"]): queue_text.title(each) for each in entries}
+    owners = {each["framework_id"]: f" of {each['user']}" for each in entries}
     groups: dict[str, Counter[str]] = {}
     for task in here:
         unit = unit_labels(task.labels)
@@ -53,9 +59,11 @@ def preview(
             outcome = "waits for the time limit of"
         else:
             outcome = "stops"
-        groups.setdefault(outcome, Counter())[unit.need or unit.service or task.name] += 1
+        framework_id, name = task.framework_id.value, unit.need or unit.service or task.name
+        title = titles.get((framework_id, name)) or name + owners.get(framework_id, "")
+        groups.setdefault(outcome, Counter())[title] += 1
     for outcome, counts in groups.items():
-        names = [f"{name} ({count})" for name, count in counts.most_common(_MAX_NAMED)]
+        names = [f"{name} ({_tasks(count)})" for name, count in counts.most_common(_MAX_NAMED)]
         more = f" and {len(counts) - _MAX_NAMED} more" if len(counts) > _MAX_NAMED else ""
         yield f"the drain {outcome} {_tasks(counts.total())}: {', '.join(names)}{more}"
     if (hidden := agent.running_tasks - len(here)) > 0:

@@ -17,7 +17,7 @@ def task(name, agent_id, cpus, *, service=False, **fields):
     return made
 
 
-def lines(*tasks):
+def lines(*tasks, entries=()):
     agents = [
         op.Response.GetAgents.Agent(
             agent_info={"id": {"value": name}},
@@ -27,7 +27,7 @@ def lines(*tasks):
         )
         for name in "ab"
     ]
-    return list(preview(agents[0], agents, tasks, 900, 0))
+    return list(preview(agents[0], agents, tasks, 900, 0, entries))
 
 
 @pytest.mark.parametrize(
@@ -41,14 +41,14 @@ def lines(*tasks):
 def test_service_moves_preempts_or_stops_depending_on_the_other_agent(other, outcome):
     [line] = lines(task("web", "a", 3, service=True), other)
     assert line.startswith(f"the drain {outcome} ")
-    assert line.endswith("1 task: web (1)")
+    assert line.endswith("1 task: web (1 task)")
 
 
 def test_batch_task_is_stopped_unless_its_limit_ends_in_time():
     short = task("short", "a", 1, max_completion_time={"nanoseconds": 600 * 10**9})
     assert lines(task("long", "a", 1), short) == [
-        "the drain stops 1 task: long (1)",
-        "the drain waits for the time limit of 1 task: short (1)",
+        "the drain stops 1 task: long (1 task)",
+        "the drain waits for the time limit of 1 task: short (1 task)",
     ]
 
 
@@ -56,3 +56,15 @@ def test_dry_run_drains_nothing(master, cli):
     master.agents.append(fake.agent(0))
     assert cli("drain", "host0", "--dry-run").out == "the drain stops nothing\n"
     assert op.Call.DRAIN_AGENT not in {call.type for call in master.calls}
+
+
+def test_preview_names_work_by_the_number_and_user_in_the_queue():
+    sweep = task("sweep-1a", "a", 1, framework_id={"value": "jobs"})
+    attached = task("train", "a", 1, framework_id={"value": "run"})
+    entries = [
+        {"framework_id": "jobs", "job": "sweep-1a", "name": "sweep", "number": 6, "user": "@ann"},
+        {"framework_id": "run", "job": None, "name": "train", "number": None, "user": "@bob"},
+    ]
+    assert lines(sweep, sweep, attached, entries=entries) == [
+        "the drain stops 3 tasks: 6 (sweep) of @ann (2 tasks), train of @bob (1 task)"
+    ]

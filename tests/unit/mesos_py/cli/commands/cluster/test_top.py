@@ -161,3 +161,19 @@ def test_sizes_are_abbreviated_with_a_unit_suffix(value, text):
 
 def test_percent_formats_fractions_as_whole_percentages():
     assert [percent(None), percent(0), percent(0.256), percent(1)] == ["", "0%", "26%", "100%"]
+
+
+def test_top_shows_the_number_user_and_host_name_that_queue_shows(master, cli):
+    framework_id, task_id = "jobs-" + "0" * 16, "sweep-1a.dead5bc5.1.2.5476be228"
+    found = container("c1", framework_id, timestamp=1)
+    found.executor_id.value = task_id
+    usage = Usage(agents=[{"hostname": "127.50.0.2", "containers": [found]}])
+    master._get_usage = lambda _: Response(get_usage=usage)
+    master.queue = {"entries": [{"framework_id": framework_id, "number": 6, "user": "@ann"}]}
+    task = types_pb2.Task(task_id={"value": task_id}, framework_id={"value": framework_id})
+    task.labels.labels.add(key="mesos_py.submission", value="6")
+    master.tasks.append(task)
+
+    _, row = cli("top", "--interval", "100ms").table
+
+    assert row[:5] == [task_id, "6_2", "@ann", framework_id, "agent-2"]
