@@ -17,7 +17,7 @@ def model(gpu: Row) -> str:
 
 
 def summary(queue: Row) -> Iterator[str]:
-    """Yield a line with the free GPUs by model, and one if GPUs are idle or withheld."""
+    """Yield lines on the free GPUs by model, the unused GPUs, and GPU hosts that take no work."""
     free = Counter(model(each) for each in queue["gpus"] if each["state"] == "free")
     if any(free):
         yield "Free GPUs: " + ", ".join(f"{n} x {name or 'unknown'}" for name, n in free.items())
@@ -27,6 +27,15 @@ def summary(queue: Row) -> Iterator[str]:
     if unused:
         counts = ", ".join(f"{count} {state}" for state, count in unused.items())
         yield f"Unused GPUs: {counts}; see `mesos-py queue --gpus`"
+    # A reason that is not the device's own problem applies to the whole agent.
+    closed = {
+        g["host"]: g["reason"] for g in queue["gpus"] if g["reason"] != g["device"]["problem"]
+    }
+    if closed:
+        from mesos_py.base.local_hosts import agent_name
+
+        hosts = ", ".join(f"{agent_name(host)} ({reason})" for host, reason in closed.items())
+        yield f"Not in the total: {shortened(hosts, 200)}"
 
 
 def state(entry: Row) -> str:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 _ROWS_PER_USER: Final = 20
 _INTERVAL_S: Final = 5.0
 _MAX_NAME: Final = 40
+_MAX_SHARES: Final = 8
 
 
 @click.command(short_help=SUMMARIES["queue"])
@@ -34,7 +35,7 @@ _MAX_NAME: Final = 40
     "--all",
     "show_all",
     is_flag=True,
-    help=f"List more than {_ROWS_PER_USER} jobs of a user in each state.",
+    help=f"List all shares, and more than {_ROWS_PER_USER} jobs of a user in each state.",
 )
 @click.option(
     "--gpus", is_flag=True, help="List every GPU with its holder and use, instead of jobs."
@@ -128,7 +129,10 @@ def _lines(queue: Row, show_all: bool) -> Iterator[str]:
     yield f"Free: {capacity if queue['total'] else 'nothing'}"
     yield from gpu_text.summary(queue)
     if shares := sorted(queue["shares"].items(), key=lambda each: -each[1]):
-        yield f"Shares: {', '.join(f'{user} {share:.1%}' for user, share in shares)}"
+        parts = [f"{user} {share:.1%}" for user, share in shares]
+        if len(parts) > _MAX_SHARES and not show_all:
+            parts[_MAX_SHARES:] = [f"and {len(parts) - _MAX_SHARES} more (--all lists them)"]
+        yield f"Shares: {', '.join(parts)}"
     yield from map(_period, queue["calendar"])
     yield from (f"Warning: {each}" for each in queue_text.idle_bookings(queue))
     yield ""

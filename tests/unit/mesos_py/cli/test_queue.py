@@ -57,3 +57,17 @@ def test_explain_opens_with_the_expected_start_and_who_is_ahead(cli):
 def test_run_that_reads_its_users_input_declares_an_interactive_need(stdin):
     job = Job(Spec("sh", "sh-1", CommandInfo(value="sh"), Resources.of(cpus=1), stdin=stdin))
     assert [each.interactive for each in job.needs()] == [stdin]
+
+
+def test_only_the_largest_shares_are_listed_without_all(master, cli):
+    master.queue["shares"] = {f"user{n}": n / 100 for n in range(100)}
+    assert "user92 92.0%, and 92 more" in cli("queue").out
+    assert "user0 0.0%" in cli("queue", "--all").out
+
+
+def test_summary_names_the_gpu_hosts_that_the_total_leaves_out(master, cli):
+    master.queue["gpus"] = [
+        {"host": "gpu1", "reason": "too hot", "device": {"problem": "too hot"}},
+        *[{"host": "gpu2", "reason": "the agent is disconnected", "device": {}}] * 2,
+    ]
+    assert "Not in the total: gpu2 (the agent is disconnected)\n" in cli("queue").out
