@@ -62,26 +62,22 @@ def test_invalid_role_policy_is_refused_with_a_precise_message(cluster):
         return output.strip().removeprefix("mesos-py: error: ")
 
     assert refusal("web", "--guarantee", "cpus:5") == (
-        "changes[web].policy.guarantees.cpus: 5: all guarantees come to 5 cpus, "
-        "the cluster has 4 (can be forced)"
+        "--guarantee cpus: 5: all guarantees come to 5 cpus, the cluster has 4 (can be forced)"
     )
     assert (
         cluster.cli("roles", "set", "eng", "--guarantee", "cpus:2", "--limit", "cpus:3").code == 0
     )
     assert refusal("eng/web", "--guarantee", "cpus:2.5") == (
-        "changes[eng/web].policy.guarantees.cpus: 2.5: the guarantees below eng come to 2.5 cpus, "
-        "eng has 2"
+        "--guarantee cpus: 2.5: the guarantees below eng come to 2.5 cpus, eng has 2"
     )
     assert refusal("eng/web", "--limit", "cpus:4") == (
-        "changes[eng/web].policy.limits.cpus: 4: is above the limit of eng, 3"
+        "--limit cpus: 4: is above the limit of eng, 3"
     )
     assert refusal("eng", "--guarantee", "cpus:4") == (
-        "changes[eng].policy.guarantees.cpus: 4.0: is above the limit, 3"
+        "--guarantee cpus: 4.0: is above the limit, 3"
     )
     assert cluster.cli("roles", "set", "eng", "--agents", "a").code == 0
-    assert refusal("ops", "--agents", "a") == (
-        "changes[ops].policy.agents: 'a': is reserved for eng"
-    )
+    assert refusal("ops", "--agents", "a") == ("--agents: 'a': is reserved for eng")
     assert refusal("a b", "--weight", "2").startswith("role: 'a b': must not contain white space")
     assert list(rows(cluster)) == ["eng"]
     forced = cluster.cli("roles", "set", "ops", "--guarantee", "cpus:50", "--force")

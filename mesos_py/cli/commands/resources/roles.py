@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,7 +26,7 @@ from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.config.types import duration_s, duration_text
-from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 from mesos_py.resources.names import STANDARD, likely_meant
 
 if TYPE_CHECKING:
@@ -211,7 +212,11 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
     """
     policy, fields = changes_of(options)
     with noting_short(client) if "agents" in fields else contextlib.nullcontext():
-        client.update_role(role, policy, fields, force=force)
+        try:
+            client.update_role(role, policy, fields, force=force)
+        except MesosPyError as error:
+            error.message = _naming_option(error.message, role)
+            raise
     click.echo(f"{role}: {_summary(client, role)}")
     _warn_unknown_agents(client, policy.agents)
     _warn_unknown_resources(
@@ -267,6 +272,14 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
     if not fields:
         raise click.UsageError("nothing to set: specify --weight, --limit or another option")
     return policy, fields
+
+
+def _naming_option(message: str, role: str) -> str:
+    """Replace a leading API field, such as `changes[web].policy.limits.cpus`, with its option."""
+    if not (match := re.match(rf"changes\[{re.escape(role)}]\.policy\.(\w+)(\.)?", message)):
+        return message
+    name = next((name for name, field in _QUANTITY_FIELDS.items() if field == match[1]), match[1])
+    return f"--{name.replace('_', '-')}{' ' if match[2] else ''}{message[match.end() :]}"
 
 
 def _hosts(option: str, text: str) -> list[str]:

@@ -233,7 +233,7 @@ def test_roles_set_refused_by_the_master_prints_its_error(master, cli):
     )
     ended = cli("roles", "set", "web", "--guarantee", "cpus:9")
     assert ended.code == 1
-    assert ended.err.startswith("mesos-py: error: changes[web].policy.guarantees.cpus: 9: all")
+    assert ended.err.startswith("mesos-py: error: --guarantee cpus: 9: all")
 
 
 # --- unset --------------------------------------------------------------------
