@@ -65,6 +65,10 @@ def send(client: OperatorClient, name: str, tasks: Iterable[tuple[str, str]]) ->
 
     If signalling fails for every task, raises the last error.
     """
+    from mesos_py.model.stopping import NOTICE_SIGNALS
+
+    # The agent does not report whether it has dropped the signal.
+    caveat = " (dropped unless its program handles it)" if name in NOTICE_SIGNALS else ""
     wanted, failures = list(dict.fromkeys(tasks)), 0
     for framework_id, task_id in wanted:
         try:
@@ -74,5 +78,5 @@ def send(client: OperatorClient, name: str, tasks: Iterable[tuple[str, str]]) ->
                 raise
             click.echo(f"warning: {printable(error.message)}", err=True)
         else:
-            click.echo(f"sent {name} to task {printable(task_id)}")
+            click.echo(f"sent {name} to task {printable(task_id)}{caveat}")
     return Exit.INCOMPLETE if failures else Exit.OK

@@ -149,7 +149,9 @@ def test_signal_goes_to_the_named_tasks_or_to_all_of_a_framework(master, cli):
     master.tasks += [fake.task("web-1"), fake.task("web-2"), fake.task("old", state=TASK_KILLED)]
 
     master.frameworks.append(fake.framework(0, "web"))
-    assert cli("signal", "hup", "web-2").out == "sent SIGHUP to task web-2\n"
+    assert cli("signal", "hup", "web-2").out == (
+        "sent SIGHUP to task web-2 (dropped unless its program handles it)\n"
+    )
     assert cli("signal", "10", "--framework", F0).code == 0
 
     calls = [each.signal_task for each in master.calls if each.type == pb.Call.SIGNAL_TASK]
