@@ -226,7 +226,10 @@ def _describe(path: str, name: PurePosixPath, found: os.stat_result) -> tarfile.
     elif stat.S_ISLNK(found.st_mode):
         info.type, info.linkname = tarfile.SYMTYPE, Path(path).readlink().as_posix()
         if _may_escape(name, PurePosixPath(info.linkname)):
-            reason = f"links to {info.linkname!r}, outside the sandbox; exclude or replace it"
+            reason = (
+                f"links to {info.linkname!r}, outside the sandbox; replace it, or exclude it with "
+                f"--upload-exclude or, in a project, with the line '/{name}' in .gitignore"
+            )
             raise InvalidValue(FIELD, path, reason)
     else:
         raise InvalidValue(FIELD, path, "is a socket, pipe or device; exclude it")

@@ -48,6 +48,11 @@ class Copier:
         self._reasons: Counter[str] = Counter()
         self.code = Exit.OK
 
+    @property
+    def has_all_written(self) -> bool:
+        """Whether nothing is missing except outputs that the tasks never wrote."""
+        return all(reason.startswith(NOT_WRITTEN) for reason in self._reasons)
+
     def finish(self) -> Exit:
         """Summarize the warnings that were too many to print, and return the exit code."""
         for reason, count in self._reasons.items():

@@ -44,8 +44,12 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
         missing = [each for each in missing if each != program]
     hint = _program_hint(program) if is_local else ""
     if missing and not hint:
+        from mesos_py.model.project_files import LOCK, REQUIREMENTS
+
         name = PurePosixPath(missing[0])
         option = f"--upload {shlex.quote(name.parts[0])}"
+        if _is_file(LOCK) or _is_file(REQUIREMENTS):
+            option = f"--project or {option}"
         hint = f"{str(name)!r} is a local file that tasks do not get; to send it, add {option}"
     return LocalFiles(paths, exclude, hint)
 

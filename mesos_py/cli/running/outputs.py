@@ -30,19 +30,20 @@ def copy_back(job: Job, settings: Settings, framework_id: str) -> Exit:
     origins = {e.index: Origin(framework_id, e.task_id, e.agent_id) for e in job.instances if e.ran}
     if not origins:
         return Exit.OK
+    name = job.spec.ids if job.spec.instances > 1 else origins[0].task_id
+    advice = f"; fetch them with `mesos-py cp {name} DEST`"
     if job.live or all(each.code for each in job.instances):
-        code, text = Exit.INCOMPLETE, "the outputs were not copied"
+        code, text = Exit.INCOMPLETE, f"the outputs were not copied{advice}"
     else:
-        code, text = _copy(job, settings, origins)
-    if code:
-        name = job.spec.ids if job.spec.instances > 1 else origins[0].task_id
-        text += f"; fetch them with `mesos-py cp {name} DEST`"
+        code, text = _copy(job, settings, origins, advice)
     if code or not settings.quiet:
         click.echo(f"{settings.program}: {text}", err=True)
     return code
 
 
-def _copy(job: Job, settings: Settings, origins: dict[int, Origin]) -> tuple[Exit, str]:
+def _copy(
+    job: Job, settings: Settings, origins: dict[int, Origin], advice: str
+) -> tuple[Exit, str]:
     spec, source = job.spec, Source("", OUTPUTS, "")
     dest = Path(f"outputs-{spec.ids}" if spec.instances > 1 else settings.files.project or ".")
     with OperatorClient(settings.master) as client:
@@ -59,5 +60,6 @@ def _copy(job: Job, settings: Settings, origins: dict[int, Origin]) -> tuple[Exi
             copier.warn(str(dest), str(error))
     where = f"{os.path.relpath(dest)}/"
     if copier.finish():
-        return copier.code, f"the outputs in {where} are incomplete"
+        advice = "" if copier.has_all_written else advice
+        return copier.code, f"the outputs in {where} are incomplete{advice}"
     return Exit.OK, f"copied {', '.join(spec.outputs)} to {where}"

@@ -419,7 +419,9 @@ class Runner:
         if outcome is None:
             return
         self._connect_stdio(status, outcome)
-        if status.wait_reason and self._launch_waits_timer is None:
+        # A set-up step reports its own progress in the task's output.
+        is_silent = status.wait_reason and not status.wait_reason.startswith(IN_SETUP)
+        if is_silent and self._launch_waits_timer is None:
             self._launch_waits_timer = loop.call_later(GATHER_WAITS_S, self._print_launch_waits)
         if status.reason == status.REASON_CONTAINER_LIMITATION and not outcome.ended:
             self._info(f"{self._job.title(outcome.instance)}: {status.message}")
