@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import completers, output
 from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, with_master
@@ -67,7 +68,7 @@ def command(
     within_s = evacuation.seconds_allowed(deadline_s, force=force)
     found = find.agent_entry(client, agent)
     evacuation.require_support(found, deadline_s)
-    agent_id, host = found.agent_info.id.value, found.agent_info.hostname
+    agent_id, host = found.agent_info.id.value, agent_name(found.agent_info.hostname)
     lines = _preview(client, found, within_s)
     if dry_run:
         for line in lines or ["the drain stops nothing"]:
