@@ -51,8 +51,14 @@ def preview(
     for task in here:
         unit = unit_labels(task.labels)
         limit_s = task.max_completion_time.nanoseconds / 1e9
-        if unit.service and within_s and any(r.take(task, preempts=False) for r in rooms.values()):
-            outcome = "moves"
+        if unit.service and any(each.disk.HasField("persistence") for each in task.resources):
+            outcome = "cannot move a volume, so until the agent returns it stops"
+        elif (
+            unit.service and within_s and any(r.take(task, preempts=False) for r in rooms.values())
+        ):
+            # The task does not show whether its job has marked a named volume as a cache.
+            is_named = any(e.source.HasField("docker_volume") for e in task.container.volumes)
+            outcome = "stops, or moves if its named volumes are caches," if is_named else "moves"
         elif unit.service and within_s and any(r.take(task, preempts=True) for r in rooms.values()):
             outcome = no_room
         elif limit_s and within_s and task.launched_time + limit_s <= wall_s + within_s:

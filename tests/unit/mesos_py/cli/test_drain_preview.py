@@ -68,3 +68,13 @@ def test_preview_names_work_by_the_number_and_user_in_the_queue():
     assert lines(sweep, sweep, attached, entries=entries) == [
         "the drain stops 3 tasks: 6 (sweep) of @ann (2 tasks), train of @bob (1 task)"
     ]
+
+
+def test_service_with_a_volume_is_not_announced_to_move():
+    db, wiki = (task(name, "a", 1, service=True) for name in ("db", "wiki"))
+    db.resources.add(name="disk", type=pb.Value.SCALAR, scalar={"value": 9}, role="db")
+    db.resources[-1].disk.MergeFrom(pb.Resource.DiskInfo(persistence={"id": "db-0"}))
+    wiki.container.volumes.add(source={"docker_volume": {"name": "pages"}})
+    persistent, named = lines(db, wiki)
+    assert "until the agent returns it stops 1 task: db" in persistent
+    assert named.startswith("the drain stops, or moves if its named volumes are caches, 1 task")
