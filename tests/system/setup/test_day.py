@@ -264,7 +264,7 @@ def let_two_weeks_pass(day):
             for each in (path, sandbox, *sandbox.glob("std*")):
                 os.utime(each, (then_s, then_s))
         # An agent trusts such dates only after it has run for 15 minutes.
-        (source,) = day.lab[host].root.glob("opt/*/*/python/lib/python3.??/*/agent/*/collector.py")
+        (source,) = day.lab[host].root.glob("opt/*/*/*/lib/*3.??/*/agent/sandboxes/collector.py")
         source.write_text(source.read_text() + "CLOCK_SETTLE_S = 0\n")
         shutil.rmtree(source.with_name("__pycache__"))
         day.lab[host].sh("systemctl start mesos-py-agent")
