@@ -33,6 +33,7 @@ from mesos_py.model.task_states import (
     TASK_KILLING,
     TASK_RUNNING,
     TERMINAL,
+    is_preempted,
     short_name,
 )
 from mesos_py.model.task_units import UnitLabels
@@ -194,6 +195,8 @@ class Instance:
     ports: Sequence[int] = ()
     # The maintenance that was announced for the current attempt's agent at launch.
     maintenance: Maintenance = NO_MAINTENANCE
+    # The attempts that were lost with their agent, and so used no retry.
+    losses: int = 0
 
 
 @dataclass(frozen=True)
@@ -554,7 +557,8 @@ class Job:
         return UnitLabels(spec.name, gang, priority=spec.priority, pausable=spec.pausable)
 
     def _attempt_number(self, instance: Instance) -> int:
-        return instance.attempt
+        # A lost attempt may still be running, so its replacement needs another number.
+        return instance.attempt + instance.losses
 
     def _variables(self, instance: Instance) -> dict[str, str]:
         extra = {
@@ -665,6 +669,8 @@ class Job:
             return None
         if retry.failures > instance.attempt:
             self._record_failure(instance, retry.delay_s)
+        elif not (is_preempted(status) or is_maintenance(status)):
+            instance.losses += not never_arrived(status, ran=instance.ran)
         instance.attempt = retry.failures
         self._renew(instance)
         return retry

@@ -123,7 +123,6 @@ def test_run_output_survives_restarts_of_master_and_agent(tmp_path):
     assert first + rest == numbers(200_000)
 
 
-@pytest.mark.extended
 def test_run_retries_a_task_lost_during_a_failover(tmp_path):
     with Cluster(tmp_path, agent_reregister_timeout="1s") as cluster:
         agent = cluster.start_agent()
