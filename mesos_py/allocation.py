@@ -15,7 +15,7 @@ The master calls it as follows:
   cancel revocations.
   The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
   for the beneficiary.
-- `pauses()` after each cycle, to begin and end CPU loans.
+- `pauses()` before and after each cycle, to begin and end CPU loans.
 - `claim_gate(...)` for each transaction of a shared-state scheduler, between cycles.
 - `explain`, `standings`, `guarantees` and `waiting` for operator queries. These may be slow, but
   must not change state.

@@ -400,6 +400,8 @@ class Master:
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
         revocation.check_progress(c, now)
         earmarks.advance_touched(c, now)
+        # The cycle must see the loans that the allocator chose before a transaction.
+        loans.apply_plans(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
         c.allocation.wanted_since_s = c.allocation.postponed_s = None
         offer_lifecycle.make_offers(c, grants, now)

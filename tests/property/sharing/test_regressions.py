@@ -362,6 +362,7 @@ SEEDS = {
     "gang-too-large-for-the-gpu-surplus-is-explained-on-a-busy-cluster": 40822,
     "reservation-uses-all-that-it-takes-from-a-guarantee": 540059,
     "lender-is-lost-just-after-its-loan-begins": 540070,
+    "cycle-sees-the-loan-chosen-before-a-transaction": 540390,
 }
 
 
