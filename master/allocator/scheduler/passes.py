@@ -85,8 +85,9 @@ class Pass:
         waits = self._policy.waits
         self._count_displaced(-1)
         # Confirm the oldest preemptions first, so that newer requests cannot take the resources
-        # that those preemptions free.
-        for wait in sorted((each for each in waits if each.paid), key=attrgetter("preempted_s")):
+        # that those preemptions free. A right to preempt can also depend on earlier victims.
+        paid = (each for each in waits if each.paid)
+        for wait in sorted(paid, key=attrgetter("preempted_s", "preempted_turn")):
             self._confirm(wait)
         for wait, leaving in self._policy.displaced.items():
             while (count := len(leaving) - self.model.placed_count(wait)) > 0:

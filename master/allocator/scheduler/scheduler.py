@@ -308,6 +308,7 @@ class Scheduler:
         by_wait: dict[Wait, list[Booking]] = {}
         for booking in self.calendar:
             by_wait.setdefault(booking.wait, []).append(booking)
+        turns = {booking.wait: turn for turn, booking in enumerate(done.model.bookings)}
         is_offer_due = now_s >= self._offered_s + self.interval_s
         self._offered_s = now_s if is_offer_due else self._offered_s
         for wait, verdict in done.verdicts.items():
@@ -317,7 +318,7 @@ class Scheduler:
             if freeing and not wait.paid:
                 wait.deficit = done.model.deficit
             if any(each.is_new for each in verdict.victims):
-                wait.preempted_s = now_s
+                wait.preempted_s, wait.preempted_turn = now_s, turns.get(wait, 0)
             elif not wait.paid:
                 wait.preempted_s = math.inf
             wait.freeing = freeing

@@ -59,6 +59,7 @@ class Wait:
         kept_out_s: Until when a booking kept the tasks from idle resources. Infinite while it does.
         paid: The number of waiting tasks for which other tasks were preempted.
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
+        preempted_turn: The entry's position in that pass, which breaks ties in `preempted_s`.
         freeing: The number of `paid` tasks whose victims have not exited yet.
         deficit: How far the free resources fell short of the unmet guarantees before the
             preemption. The `paid` tasks may start despite this shortfall.
@@ -85,6 +86,7 @@ class Wait:
     kept_out_s: float = -math.inf
     paid: int = 0
     preempted_s: float = math.inf
+    preempted_turn: int = 0
     freeing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf

@@ -363,6 +363,7 @@ SEEDS = {
     "reservation-uses-all-that-it-takes-from-a-guarantee": 540059,
     "lender-is-lost-just-after-its-loan-begins": 540070,
     "cycle-sees-the-loan-chosen-before-a-transaction": 540390,
+    "preemptions-of-one-pass-are-confirmed-in-their-order": 40404,
 }
 
 
