@@ -110,8 +110,10 @@ class Gate:
             b for b in headroom.calendar.on(agent_id) if b.is_for(self.contender, self._need_name)
         )
         ready = [each for each in own if each.state is State.READY and each.kept]
-        is_checked = any(map(self.is_open, ready))
-        deficit = headroom.tolerance(self._deficit) if is_checked else self._deficit
+        deficit = self._deficit
+        if any(map(self.is_open, ready)):
+            borrowing = (each.wait.deficit for each in ready if each.is_borrowing)
+            deficit = headroom.tolerance(next(borrowing, deficit))
         with headroom.relaxed(headroom.unready if ready else (), deficit):
             if headroom.users:
                 _, why = headroom.users.fitting(self.contender, self._need_for(resources), 1)

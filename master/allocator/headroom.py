@@ -477,7 +477,7 @@ class Headroom:
         rest = self.calendar.available(
             agent.agent_id, free.unreserved, lambda b: b is booking, held
         )
-        deficit = self.tolerance(wait.deficit if wait.paid else {})
+        deficit = self.tolerance(wait.deficit if wait.paid or booking.is_borrowing else {})
         with self.relaxed([booking, *self.unready], deficit):
             rest = cap_scalars(rest, self._user_maxima(owner))
             if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):

@@ -137,6 +137,9 @@ class Lending:
             model.lend(unit)
         for site in sites.values():
             site.spare["cpus"] = max(0, site.spare["cpus"])
+        if sites:
+            # Until now, the idle CPUs of lending tasks counted as free.
+            model.deficit = model.rules.quota.deficit()
 
     def can_lend_later(self, wait: Wait, count: int, pools: Sequence[Pool]) -> bool:
         """Return whether `count` tasks could borrow CPUs once the current preemptions finish."""
@@ -283,7 +286,7 @@ class Lending:
                 picked.remove(unit)
                 left += cpus
         self._borrow(wait, site, picked)
-        obstacle = model.obstacle(wait, site)
+        obstacle = model.obstacle(wait, site, is_borrowing=True)
         if obstacle == "quota" and model.stopped:
             # Until preempted tasks exit, both they and their replacements count against quota.
             obstacle = model.obstacle(wait, site, coming=True)

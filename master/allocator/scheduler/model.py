@@ -248,7 +248,9 @@ class Model:
             taken += min(wait.covered, self.units.members_on(site.agent.agent_id, wait))
         return most - taken
 
-    def obstacle(self, wait: Wait, site: Site, *, coming: bool = False) -> str:
+    def obstacle(
+        self, wait: Wait, site: Site, *, coming: bool = False, is_borrowing: bool = False
+    ) -> str:
         """Return the skip code that says why one more task cannot start on an agent, or ""."""
         size, future = wait.need.resources, site.future
         room = self.room(wait, site, coming=coming)
@@ -269,20 +271,26 @@ class Model:
             outlasts = self.ends_s(wait) > future.start_s
             if outlasts and not covers(future.slack, size.scalars):
                 return "held"
-        refusal = self.refusal(wait, site, self._unreserved_part(wait, site), coming=coming)
+        amounts = self._unreserved_part(wait, site)
+        refusal = self.refusal(wait, site, amounts, is_moved=coming or is_borrowing)
         return refusal if refusal or coming or wait.paid else self._refusal_before_exit(wait, site)
 
-    def refusal(self, wait: Wait, site: Site, amounts: Quantities, *, coming: bool = False) -> str:
-        """Return the skip code of the rule, such as quota, that denies `amounts`, or ""."""
+    def refusal(
+        self, wait: Wait, site: Site, amounts: Quantities, *, is_moved: bool = False
+    ) -> str:
+        """Return the skip code of the rule, such as quota, that denies `amounts`, or "".
+
+        `is_moved` means that the resources come from other tasks, by a preemption or a loan.
+        """
         if not amounts or not self.rules.has_rules:
             return ""
-        # The free resources may already fall short of the unmet guarantees. A preemption only moves
-        # resources between frameworks and does not worsen that deficit, so tolerate the deficit.
-        deficit = wait.deficit if wait.paid else self.deficit if coming else {}
+        # The free resources may already fall short of the unmet guarantees. Moving resources
+        # between frameworks does not worsen that deficit, so tolerate the deficit.
+        deficit = wait.deficit if wait.paid else self.deficit if is_moved else {}
         if wait.paid and not wait.need.gang and self.placed_count(wait) >= wait.paid:
             # This task is beyond the number that was preempted for (`wait.paid`). It may not rely
             # on the deficit recorded at that preemption, because the deficit may have shrunk since.
-            deficit = least(deficit, self.deficit) if coming else {}
+            deficit = least(deficit, self.deficit) if is_moved else {}
         with self.rules.relaxed(self._passed(wait), deficit):
             return self.rules.refusal(wait.contender, site.agent, amounts)
 

@@ -315,7 +315,7 @@ class Scheduler:
             bookings = by_wait.get(wait, [])
             placed = [each for each in bookings if each.state in _PLACED]
             freeing = sum(each.count for each in placed if each.state is State.FREEING)
-            if freeing and not wait.paid:
+            if (freeing or any(each.is_borrowing for each in placed)) and not wait.paid:
                 wait.deficit = done.model.deficit
             if any(each.is_new for each in verdict.victims):
                 wait.preempted_s, wait.preempted_turn = now_s, turns.get(wait, 0)

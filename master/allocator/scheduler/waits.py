@@ -62,7 +62,7 @@ class Wait:
         preempted_turn: The entry's position in that pass, which breaks ties in `preempted_s`.
         freeing: The number of `paid` tasks whose victims have not exited yet.
         deficit: How far the free resources fell short of the unmet guarantees before the
-            preemption. The `paid` tasks may start despite this shortfall.
+            preemption or loan. The `paid` or borrowing tasks may start despite this shortfall.
         booked_s: When a future start was booked. The value is kept until a task starts.
         turn: The position of that booking in the last pass, which breaks ties in `booked_s`.
         is_small: Whether no running task was smaller than the booked task. See `future`.
