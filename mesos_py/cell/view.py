@@ -100,7 +100,7 @@ class CellView:
             where. Empty if the master does not set resources aside for waiting tasks.
         gpu_surplus_only: Whether the framework may use only the spare CPUs and memory of GPU
             agents. `CellAgent.free` then excludes the CPUs and memory that are set aside for free
-            GPUs. See `uses_gpu_surplus`.
+            GPUs, except on the agents in `outlook.ready`. See `uses_gpu_surplus`.
         busy_since: For GPU-capable frameworks, the Unix time at which each agent's oldest GPU task
             without a time limit started. Agents without such a task are omitted.
     """
@@ -154,6 +154,8 @@ class Replica:
     def __init__(self) -> None:
         self._agents: dict[str, CellAgent] = {}
         self._busy_since: dict[str, float] = {}
+        # All free resources of the agents whose `CellAgent.free` has only the GPU surplus.
+        self._all_free: dict[str, Resources] = {}
         self._snapshot = cell.Snapshot()
         self._outlook = Outlook()
         self._view: CellView | None = None
@@ -165,6 +167,7 @@ class Replica:
         """Apply an update from a CELL event."""
         if update.HasField("snapshot"):
             self._agents, self._busy_since, self._outlook = {}, {}, Outlook()
+            self._all_free = {}
             self._snapshot.CopyFrom(update.snapshot)
         for agent_id in update.removed:
             self._agents.pop(agent_id, None)
@@ -200,11 +203,15 @@ class Replica:
         for task, resources in zip(update.tasks, read_table(update.task_resources), strict=True):
             found = CellTask(task.framework_id, task.task_id, task.role, task.precedence, resources)
             tasks.setdefault(task.row, []).append(found)
+        for agent_id in (*update.agent_ids, *update.removed) if self._all_free else ():
+            self._all_free.pop(agent_id, None)
         agents = self._agents
         rows = zip(update.agent_ids, read_table(update.free), update.versions, strict=True)
         for row, (agent_id, free, version) in enumerate(rows):
             old = agents[agent_id]
             claimable = surplus_of(old.total, free) if self._snapshot.gpu_surplus_only else free
+            if claimable is not free:
+                self._all_free[agent_id] = free
             held = tuple(tasks.get(row, ()))
             agents[agent_id] = CellAgent._make(
                 (*old[:-5], claimable, version, held, old.network, old.drain_deadline_s)
@@ -220,9 +227,13 @@ class Replica:
         if not self.ready:
             return None
         if self._view is None:
-            snapshot = self._snapshot
+            snapshot, agents = self._snapshot, self._agents.copy()
+            # After preempting GPU tasks, the master may set aside more than the surplus.
+            for counts in self._outlook.ready.values():
+                for agent_id in counts.keys() & self._all_free.keys():
+                    agents[agent_id] = agents[agent_id]._replace(free=self._all_free[agent_id])
             self._view = CellView(
-                self._agents.copy(),
+                agents,
                 snapshot.epoch,
                 self._revision,
                 snapshot.max_claims,

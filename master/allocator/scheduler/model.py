@@ -60,6 +60,9 @@ class Site:
     borrowed: int = 0
     overdrawn: int = 0
 
+    def has_stopped_gpu_tasks(self) -> bool:
+        return any("gpus" in task.resources.scalars for task in self.stopped)
+
 
 class Model:
     """The simulated cluster of one scheduling pass.
@@ -164,6 +167,8 @@ class Model:
             return room
         gpus = max(room.get("gpus", 0), site.unallocated.plain.scalars.get("gpus", 0))
         kept, future = kept_from_cpu_work(wait.contender, site.agent, gpus), site.future
+        if kept and self._replaces_gpu_tasks(wait, site, coming=coming):
+            kept = self._kept_after_preemption(site, kept)
         if future is not None and self.ends_s(wait) > future.start_s:
             # The booking may keep some of this for the GPUs already.
             is_for_gpus = future.kept.get("gpus")
@@ -176,6 +181,25 @@ class Model:
                 room, windows.kept_by(site.agent, in_the_way, self.loads(site), self.now_s)
             )
         return room
+
+    def _replaces_gpu_tasks(self, wait: Wait, site: Site, *, coming: bool) -> bool:
+        """Return whether the next task of `wait` would use what preempted GPU tasks free."""
+        is_paid = self.placed_count(wait) < (wait.count if wait.need.gang else wait.paid)
+        if wait.paid and is_paid and site.agent.agent_id in wait.gpu_agents:
+            return True
+        return coming and site.has_stopped_gpu_tasks()
+
+    def _kept_after_preemption(self, site: Site, kept: Quantities) -> Quantities:
+        """Reduce what free GPUs keep, so that they and the GPU tasks have half of the agent.
+
+        Stopping more GPU tasks would free the difference, but those tasks would restart at once.
+        """
+        total = site.agent.total.plain.scalars
+        unused: Quantities = kept_for_gpus(total, total["gpus"])
+        for load in self.loads(site):
+            if "gpus" in load.amounts:
+                unused = subtract(unused, load.amounts)
+        return least(kept, unused) | {"gpus": kept["gpus"]}
 
     def in_the_way(self, wait: Wait, site: Site) -> list[Window]:
         """Return the maintenance and other roles' reservations that a new task would overlap."""

@@ -323,6 +323,7 @@ class Scheduler:
                 wait.preempted_s = math.inf
             wait.freeing = freeing
             wait.paid = max(freeing, min(wait.paid, sum(each.count for each in placed)))
+            wait.gpu_agents = _gpu_agents(done.model, wait, placed) if wait.paid else ()
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
             if verdict.is_kept_out != (wait.kept_out_s == math.inf):
@@ -361,6 +362,12 @@ class Scheduler:
         wait.lapse(now_s)
         self.is_stale = self._is_changed = True
         self.wake_s = min(self.wake_s, now_s + _MIN_INTERVAL_S)
+
+
+def _gpu_agents(model: Model, wait: Wait, placed: Iterable[Booking]) -> set[str]:
+    """Return the booked agents on which GPU tasks were stopped, in this pass or an earlier one."""
+    booked = {each.agent_id for each in placed}
+    return {a for a in booked if a in wait.gpu_agents or model.site(a).has_stopped_gpu_tasks()}
 
 
 def _share_waiting_time(waits: Iterable[Wait]) -> None:

@@ -71,6 +71,7 @@ class Wait:
         lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of the last bookings. They are tried first, to keep bookings stable.
+        gpu_agents: The agents on which the `paid` tasks replace GPU tasks.
         behind: The names of equivalent needs that are queued behind this one and not examined.
     """
 
@@ -97,6 +98,7 @@ class Wait:
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
     agents: Collection[str] = ()
+    gpu_agents: Collection[str] = ()
     behind: Sequence[str] = ()
 
     @property

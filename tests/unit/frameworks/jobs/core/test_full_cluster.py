@@ -139,14 +139,16 @@ def test_gpu_task_without_a_limit_joins_the_oldest_such_task(limit, host):
     assert world.placement("new") == [host]
 
 
-@pytest.mark.xfail(
-    strict=True, reason="each freed GPU keeps half of its CPUs, so twice as many tasks are killed"
+@pytest.mark.parametrize(
+    ("cpus", "instances", "started", "kills"),
+    [(4, 1, 1, 2), (2, 1, 1, 1), (1, 4, 4, 2), (1, 8, 4, 2)],
+    ids=["half of the agent", "one task's CPUs", "several tasks", "more than half"],
 )
-def test_cpu_task_preempts_only_the_gpu_tasks_whose_cpus_it_needs():
+def test_cpu_task_preempts_only_the_gpu_tasks_whose_cpus_it_needs(cpus, instances, started, kills):
     world = World(0, checked=False)
     world.add_host(8, "gpus:4")
     world.apply(batch("sweep", "forever", instances=20, cpus=2, gpus=1))
     world.run_for(600)
-    world.apply(batch("urgent", "forever", cpus=4, priority=1))
+    world.apply(batch("urgent", "forever", instances=instances, cpus=cpus, priority=1))
     world.run_for(120)
-    assert (len(world.alive("urgent")), killed(world, "sweep")) == (1, 2)
+    assert (len(world.alive("urgent")), killed(world, "sweep")) == (started, kills)
