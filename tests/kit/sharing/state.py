@@ -293,8 +293,19 @@ class State:
         size = self.agents[host]
         return (*sizes.times(size, gpus / size[2] / 2)[:2], 0) if gpus > 0 else NOTHING
 
-    def usable(self, work, host, free):
-        return free if work.size[2] else sizes.minus(free, self.kept_for_gpus(host, free[2]))
+    def kept_after_preemption(self, host, gpus, without=()):
+        """Return what free GPUs keep from work that has preempted GPU tasks on their agent."""
+        tasks = (x for x in self.tasks.values() if x.host == host and x not in without)
+        used = sizes.total(task.work.size for task in tasks if task.work.size[2])
+        unused = sizes.excess(self.kept_for_gpus(host, self.agents[host][2]), used)
+        return tuple(map(min, self.kept_for_gpus(host, gpus), unused))
+
+    def usable(self, work, host, free, victims=()):
+        if work.size[2]:
+            return free
+        if any(task.host == host and task.work.size[2] for task in victims):
+            return sizes.minus(free, self.kept_after_preemption(host, free[2], victims))
+        return sizes.minus(free, self.kept_for_gpus(host, free[2]))
 
     def dominant_share(self, amount):
         total = sizes.total(self.agents.values())
@@ -337,7 +348,16 @@ class State:
         return [sizes.minus(x, self.usage(k, without)) for k, x in limits if work.is_under(k)]
 
     def room(
-        self, work, without=(), *, headroom=True, rivals=(), lent=(), in_one_rack=False, booked=None
+        self,
+        work,
+        without=(),
+        *,
+        headroom=True,
+        rivals=(),
+        lent=(),
+        in_one_rack=False,
+        booked=None,
+        preempts=False,
     ):
         """Return how many of the work's units could start if the tasks in `without` were gone.
 
@@ -348,11 +368,13 @@ class State:
             lent: Tasks that lend their CPUs, which no rival can have booked.
             in_one_rack: Whether to treat the preference for one rack as a requirement.
             booked: What to set aside on each agent.
+            preempts: Whether the tasks in `without` are preempted for the work.
         """
         free, allowances = self.free(without, lent), self.allowances(work, without)
         if headroom and (idle := self._idle_guarantees(work, without)) != NOTHING:
             allowances.append(sizes.minus(sizes.total(free.values()), idle))
-        free = {host: self.usable(work, host, amount) for host, amount in free.items()}
+        victims = without if preempts else ()
+        free = {host: self.usable(work, host, amount, victims) for host, amount in free.items()}
         for window in self.windows() if headroom else ():
             if window.size and self.keeps_away(window, work):
                 for host in free.keys() & window.hosts:

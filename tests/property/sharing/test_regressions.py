@@ -398,3 +398,14 @@ def test_preempted_job_resumes_before_its_users_later_job(scheduler, urgent_star
     assert not result.violation, result.report()
     starts = [text.split()[0] for _, text in result.timeline if text.endswith("h0 starts")]
     assert starts == ["j0", "j2", "j0", *["j1"] * 8], result.report()
+
+
+@pytest.mark.parametrize("gang", [False, True])
+@pytest.mark.parametrize("scheduler", ["jobs", "offers", "transactions"])
+def test_cpu_work_preempts_no_gpu_task_that_would_restart_at_once(scheduler, gang):
+    sweep = Job("ann", 8, (2, 4, 1))
+    urgent = Job("ann", 2, (2, 4, 0), scheduler=scheduler, start_s=600, priority=1, gang=gang)
+    result = run(Scenario(((8, 16, 4),), (sweep, urgent), length_s=1200))
+
+    assert not result.violation, result.report()
+    assert sum("is killed" in text for _, text in result.timeline) == 2, result.report()

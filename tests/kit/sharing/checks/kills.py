@@ -142,7 +142,7 @@ class KillsAreJustified(Check):
         fitting = [
             each
             for each in round_.claimants
-            if any(state.room(each, x, headroom=False) for x in choices)
+            if any(state.room(each, x, headroom=False, preempts=True) for x in choices)
         ]
         self.require("kill-makes-room", fitting, f"{round_.claimants} cannot run without {units}")
         for unit in units:
@@ -275,7 +275,9 @@ class KillsAreJustified(Check):
         """Require that every victim is needed, and that no valid choice is much cheaper."""
         state, causes = self.state, {self._causes[unit[0]] for unit in units}
         # An advance reservation overrides guarantees, so its claimant can use all that is freed.
-        room = state.room(claimant, ending | tasks_of(units), headroom=causes != {_RESERVATION})
+        room = state.room(
+            claimant, ending | tasks_of(units), headroom=causes != {_RESERVATION}, preempts=True
+        )
         count = min(room, claimant.waiting_units)
         if causes <= {_CHEAP, _WAITED}:
             within = max(self._units_within_share(claimant, x[0].work) for x in units)
@@ -289,7 +291,7 @@ class KillsAreJustified(Check):
         serving = {x[0].work.owner for x in units if x[0].work.job.min_ready}
         for unit in (x for x in units if x[0].work.job.min_ready or x[0].work.owner not in serving):
             rest = ending | tasks_of(each for each in units if each is not unit)
-            is_needed = state.room(claimant, rest, rivals=rivals) < count
+            is_needed = state.room(claimant, rest, rivals=rivals, preempts=True) < count
             self.require("victim-is-needed", is_needed, f"{count} of {claimant} fit beside {unit}")
         if len(causes) == 1:
             self._check_cost(claimant, count, units, causes.pop(), rivals)

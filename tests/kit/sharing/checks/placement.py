@@ -34,6 +34,15 @@ class GangsStayTogether(Check):
 class GpusAreKeptUsable(QuietCheck):
     """GPU tasks are packed, and other tasks use only what the free GPUs of an agent do not keep."""
 
+    def __init__(self, cluster, shares):
+        super().__init__(cluster, shares)
+        # By host, when a killed GPU task last exited.
+        self._preempted_s = {}
+
+    def on_end(self, task, finished):
+        if task.dying and task.work.size[2]:
+            self._preempted_s[task.host] = self.state.now_s
+
     def on_launch(self, task):
         state, work = self.state, task.work
         if not state.agents[task.host][2]:
@@ -42,7 +51,8 @@ class GpusAreKeptUsable(QuietCheck):
             self.require(
                 "gpu-agent-is-permitted", state.may_use_surplus(work), f"{task} needs no GPU"
             )
-            surplus = self._surplus(task.host)
+            has_preempted = self._preempted_s.get(task.host, -math.inf) > state.now_s - START_S
+            surplus = self._surplus(task.host, has_preempted)
             self.require("free-gpus-keep-their-part", min(surplus) >= 0, f"{task} leaves {surplus}")
         elif work.job.scheduler == "jobs" and work.job.count == 1 and _is_alone(state, work):
             free = state.free({task})
@@ -70,9 +80,10 @@ class GpusAreKeptUsable(QuietCheck):
         unlimited = (x for x in tasks if x.work.size[2] and x.deadline_s == math.inf)
         return min((task.started_s for task in unlimited), default=math.inf)
 
-    def _surplus(self, host):
+    def _surplus(self, host, has_preempted=False):
         free = self.state.free(lent=self.state.paused())[host]
-        return sizes.minus(free, self.state.kept_for_gpus(host, free[2]))
+        kept = self.state.kept_after_preemption if has_preempted else self.state.kept_for_gpus
+        return sizes.minus(free, kept(host, free[2]))
 
 
 class OwnedHostsAreKept(Check):
