@@ -69,8 +69,15 @@ class Preemptor:
 
         Returns the number of waiting tasks that fit once the confirmed victims have exited.
         """
-        claim = Claim(self._model, wait, None, is_round=False)
-        return self._search(wait, verdict, claim, list(wait.agents), count)
+        model = self._model
+        claim = Claim(model, wait, None, is_round=False)
+        placed = self._search(wait, verdict, claim, list(wait.agents), count)
+        if placed < count and not wait.need.same:
+            # Work that was confirmed earlier may have moved to these agents, and left its own.
+            earlier = dict.fromkeys(b.wait for b in model.bookings if b.agent_id in wait.agents)
+            if left := [a for each in earlier for a in each.agents if a not in wait.agents]:
+                placed += self._search(wait, verdict, claim, [*wait.agents, *left], count - placed)
+        return placed
 
     def preempt(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
         """Choose victims for up to `count` tasks. Return how many tasks then fit."""

@@ -363,7 +363,7 @@ SEEDS = {
     "reservation-uses-all-that-it-takes-from-a-guarantee": 540059,
     "lender-is-lost-just-after-its-loan-begins": 540070,
     "cycle-sees-the-loan-chosen-before-a-transaction": 540390,
-    "preemptions-of-one-pass-are-confirmed-in-their-order": 40404,
+    "each-of-several-claimants-gets-what-it-preempted": 40404,
     "short-work-borrows-while-an-unused-guarantee-is-not-free": 540320,
 }
 
