@@ -56,6 +56,9 @@ def test_regression_seeds_keep_the_allocator_invariants(run, make, seed, steps):
 class PlainRoom(Headroom):
     """Headroom that gives all free resources to the first contender."""
 
+    def is_unrestricted(self):
+        return False  # Otherwise the cycle would never call `part`.
+
     def part(self, contender, agent, free, stage="long", taken=None, *, enough=True):
         return Part(free, whole=free)
 
@@ -63,7 +66,8 @@ class PlainRoom(Headroom):
 class PlainAllocator(DrfAllocator):
     def __init__(self, options):
         super().__init__(options)
-        self._room = PlainRoom(self.options, self.roster, self._agents)
+        assert type(self._headroom) is Headroom
+        self._headroom = PlainRoom(self.options, self.roster, self._agents)
 
 
 @pytest.mark.parametrize("seed", range(8))
