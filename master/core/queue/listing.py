@@ -32,6 +32,9 @@ from mesos_py.v1.queue_pb2 import Entry, Idle, Period, Queue
 
 # A booking is reported once it has kept resources idle for this long.
 LONG_IDLE_S: Final = 3600.0
+# A task without a time limit is expected to run for as long again. That says nothing about a task
+# that has just started, so shorter estimates are not shown.
+_MIN_GUESS_S: Final = 3600.0
 _MAX_AWAITED: Final = 20
 # Some frameworks are named after their command lines, so other users see only a plain first word.
 _PUBLIC_NAME: Final = re.compile(r"\w[\w./-]{0,99}(?=:? |\Z)")
@@ -123,7 +126,8 @@ class Listing:
     def _add_forecast(self, entry: Entry, queued: Queued, is_open: bool) -> None:
         if reason := self._disclosure.text(queued.reason):
             entry.reason = reason if is_open else without_quoted(reason)
-        if queued.start_s is not None and queued.start_s < math.inf:
+        earliest_s = -math.inf if queued.is_certain else self._now.monotonic_s + _MIN_GUESS_S
+        if queued.start_s is not None and earliest_s <= queued.start_s < math.inf:
             entry.start_time = queued.start_s + self._offset_s
             entry.start_is_certain = queued.is_certain
         if queued.idle and self._now.monotonic_s - queued.idle_since_s >= LONG_IDLE_S:

@@ -1,6 +1,7 @@
 """What GET_QUEUE shows to whom, and who may call EXTEND_TASKS."""
 
 import asyncio
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -160,3 +161,15 @@ async def test_reason_of_the_callers_own_work_omits_a_hidden_role(lab):
     for caller, is_shown in ((UNRESTRICTED, True), (caller_without(Action.VIEW_ROLES), False)):
         entry = Listing(lab.world.cluster, caller, lab.world.clock.now()).entry(work)
         assert ("'ml'" in entry.reason) == is_shown
+
+
+@pytest.mark.parametrize(
+    ("in_s", "is_certain", "is_shown"), [(13, True, True), (13, False, False), (7200, False, True)]
+)
+async def test_start_is_not_guessed_from_tasks_that_just_started(lab, in_s, is_certain, is_shown):
+    allocator = lab.world.cluster.allocator
+    [entry] = allocator.queue()
+    start_s = lab.world.clock.now().monotonic_s + in_s
+    allocator.queue = lambda *_: [replace(entry, start_s=start_s, is_certain=is_certain)]
+
+    assert (await queue_for(lab)).entries[1].HasField("start_time") is is_shown
