@@ -48,6 +48,9 @@ class Explainer:
         decisions = [each for each in findings if isinstance(each, Decision) and each.need]
         if own := [each for each in decisions if each.need == job["name"]]:
             return [_for_job_files(each) for each in own[:_MAX_REASONS]]
+        # Prefer what the job itself lacks. If it can never fit, advice for other jobs misleads.
+        if misfits := [each for each in findings if each.startswith(f"{job['name']!r} needs ")]:
+            return misfits[:1]
         # The master explains only a framework's first few waiting jobs, so fall back to the first
         # job that it explains.
         return [f"earlier jobs of the same owner wait too; the first: {e}" for e in decisions[:1]]

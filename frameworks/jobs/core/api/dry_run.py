@@ -77,6 +77,17 @@ def unknown_attributes(s: State, version: Version) -> list[str]:
     ]
 
 
+def _has_lender(s: State, version: Version) -> bool:
+    """Return whether some running job is of a kind that could lend CPUs to the version."""
+    for other in (each for each in s.jobs.values() if each.attempts):
+        theirs = other.current
+        if other.is_pausable(theirs) and not theirs.account.gpus:
+            is_own = theirs.account == version.account._replace(gpus=False)
+            if not is_own or other.spec.priority < version.spec.priority:
+                return True
+    return False
+
+
 def unplaced(s: State, job: Job, version: Version) -> Unplaced:
     """Return how many instances of a version would not fit on the cluster, and why.
 
@@ -94,6 +105,8 @@ def unplaced(s: State, job: Job, version: Version) -> Unplaced:
         release(room, job, attempt)
     if spec.task.gang:
         _, obstacle, lacks_cpus = gangs.plan(s, job, version, room, ended)
+        lacks_cpus = lacks_cpus and _has_lender(s, version)
+        lacks_cpus = lacks_cpus and bool(gangs.plan(s, job, version, room.idle(), ended).members)
         return Unplaced(spec.instances, obstacle, lacks_cpus) if obstacle else Unplaced()
     kept = [each for each in job.attempts.values() if each not in ended and not each.stopping]
     if job.type == SYSTEM:
@@ -111,7 +124,8 @@ def unplaced(s: State, job: Job, version: Version) -> Unplaced:
             placer.take(agent, slot, "")
     if left:
         count = len(left) + len(slots[MAX_TRIED:])
-        return Unplaced(count, placer.explain(left[0]), placer.lacks_cpus(left[0]))
+        lacks_cpus = placer.lacks_cpus(left[0]) and _has_lender(s, version)
+        return Unplaced(count, placer.explain(left[0]), lacks_cpus)
     surges = job.type != BATCH and (spec.update.canary or not spec.update.unavailable)
     if (
         surges

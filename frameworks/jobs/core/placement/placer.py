@@ -268,12 +268,15 @@ class Placer:
         size, free = self.size_of(slot), usable(self._room.free(agent))
         if not free.contains(size):
             too_small = usable(self._room.total(agent)).shortfalls(size)
-            name, wanted, _ = (too_small or free.shortfalls(size))[0]
-            amount = f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
+            lacking = too_small or free.shortfalls(size)
+            amount = " and ".join(
+                f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
+                for name, wanted, _ in lacking
+            )
             if (
                 self._room.view.is_surplus(agent)
                 and (too_small or "gpus" in free.scalars)
-                and name in ("cpus", "mem")
+                and any(name in ("cpus", "mem") for name, _, _ in lacking)
             ):
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"less than {amount} free beyond {kept}"

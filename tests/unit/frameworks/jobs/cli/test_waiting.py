@@ -118,3 +118,14 @@ def test_wait_is_incomplete_while_a_disconnected_agent_runs_an_earlier_version(c
 
     assert wait(world.status("logs")) == 5
     assert "except for 1 instance of an earlier version" in capfdbinary.readouterr().err.decode()
+
+
+def test_job_that_can_never_fit_is_not_given_the_advice_for_another_job(apply, cli, monkeypatch):
+    apply()
+    findings = ["'a' needs 9 cpus, largest agent has 4", Decision("by borrowing CPUs", "b")]
+    monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
+    monkeypatch.setattr(JobClient, "explain", lambda *_: findings)
+
+    shown = cli("job", "status", "a").out
+
+    assert [each in shown for each in findings] == [True, False]

@@ -152,3 +152,12 @@ def test_cpu_task_preempts_only_the_gpu_tasks_whose_cpus_it_needs(cpus, instance
     world.apply(batch("urgent", "forever", instances=instances, cpus=cpus, priority=1))
     world.run_for(120)
     assert (len(world.alive("urgent")), killed(world, "sweep")) == (started, kills)
+
+
+def test_waiting_job_is_told_of_every_resource_that_it_lacks():
+    world = World(0, checked=False)
+    world.add_host(4, "gpus:2")
+    for name in ("first", "second"):
+        world.apply(batch(name, "forever", cpus=3, gpus=2, mem=128))
+        world.run_for(5)
+    assert world.wait_reason("second") == "h0: less than 3 cpus and 2 gpus free"

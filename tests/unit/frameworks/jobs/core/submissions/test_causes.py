@@ -51,6 +51,7 @@ def test_stopping_record_says_whether_it_was_cancelled(world):
     [
         ({"cpus": 64}, True),
         ({"cpus": 30, "instances": 2, "gang": {}}, True),
+        ({"cpus": 30, "instances": 3, "gang": {}}, False),
         ({"cpus": 65}, False),
         ({"cpus": 64, "resources": {"licenses": 1}}, False),
         ({"cpus": 64, "require": {"rack": "none"}}, False),
@@ -58,7 +59,8 @@ def test_stopping_record_says_whether_it_was_cancelled(world):
 )
 def test_dry_run_says_whether_only_free_cpus_are_lacking(world, fields, expected):
     world.add_host(64, "licenses:1")
-    world.submit("run_s=500", cpus=30, resources={"licenses": 1})
+    world.submit("run_s=500", cpus=1, resources={"licenses": 1})
+    world.submit("run_s=500", cpus=29, priority=-1)
     world.run_for(5)
     body = {"job": {"command": "true", **fields}, "dry_run": True}
     reply = world.request("POST", "/submissions", body)
@@ -89,3 +91,21 @@ def test_master_marks_its_decision_about_a_waiting_job_whatever_its_wording(worl
     findings = findings_of([explain_framework(c, framework, world.now())])
     assert main_reason(findings).startswith("reworded: ")
     assert [e.need for e in findings if e.startswith("reworded")] == [world.get(number)["job"]]
+
+
+@pytest.mark.parametrize(
+    ("running", "expected"),
+    [
+        ({"user": "bob"}, True),
+        ({"user": "bob", "pausable": False}, False),
+        ({"user": "bob", "gpus": 1}, False),
+        ({}, False),
+    ],
+)
+def test_dry_run_suggests_borrowing_only_if_a_job_could_lend(world, running, expected):
+    world.add_host(64, "gpus:1")
+    world.submit("run_s=500", cpus=40 if "gpus" in running else 30, **running)
+    world.run_for(5)
+    body = {"job": {"command": "true", "cpus": 30}, "dry_run": True}
+    reply = world.request("POST", "/submissions", body)
+    assert (reply["unplaced"], reply["lacks_cpus"]) == (1, expected)
