@@ -33,7 +33,7 @@ def refusal_reason(
         case "not-admitted":
             return headroom.admission.waiting[contender.framework_id]
         case "held":
-            return "the resources are booked for other work"
+            return "the resources are kept for other waiting work"
         case "gpu-only":
             return GPU_SURPLUS
         case "short-only":
@@ -53,7 +53,7 @@ def booking_reason(bookings: Iterable[Booking], contender: Contender) -> str:
     owners = dict.fromkeys(each.owner for each in bookings)
     others = [f"framework {c.name!r} ({c.framework_id})" for c in owners if c is not contender]
     who = ", ".join(others[:_MAX_ROLES]) or "the framework itself, until a whole task or gang fits"
-    return f"free resources are booked for {who}" if owners else ""
+    return f"free resources are kept for {who}" if owners else ""
 
 
 def size_reason(

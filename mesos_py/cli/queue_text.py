@@ -8,16 +8,17 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from mesos_py.base.human_units import format_duration, format_size
-from mesos_py.cli.output import Row, amount, printable
+from mesos_py.base.human_units import format_duration
+from mesos_py.cli.output import Row, printable
 from mesos_py.errors import InvalidValue
+from mesos_py.resources.scalars import MILLI
+from mesos_py.resources.wording import scalars_in_words
 from mesos_py.transport.json_calls import with_all_fields
 
 if TYPE_CHECKING:
     from mesos_py.json_client import JsonClient
     from mesos_py.operator import OperatorClient
 
-_UNITS: Final = {"gpus": "GPU", "cpus": "CPU", "mem": "", "disk": " disk"}
 _MAX_USERS_AHEAD: Final = 5
 
 
@@ -34,15 +35,7 @@ def fetch(client: JsonClient | OperatorClient) -> dict[str, Any] | None:
 
 def resources(amounts: Mapping[str, float]) -> str:
     """Format scalars as "2 GPUs, 8 CPUs, 16.0 GB"."""
-    parts = []
-    for name in filter(amounts.__contains__, dict.fromkeys([*_UNITS, *amounts])):
-        value = amounts[name]
-        if name in ("mem", "disk"):
-            parts.append(format_size(int(value * 2**20)).replace(".0 ", " ") + _UNITS[name])
-        else:
-            unit = _UNITS[name] + "s" * (value != 1) if name in _UNITS else name
-            parts.append(f"{amount(value)} {unit}")
-    return ", ".join(parts)
+    return scalars_in_words({name: round(value * MILLI) for name, value in amounts.items()})
 
 
 def span(seconds: float) -> str:

@@ -13,6 +13,7 @@ from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
 from mesos_py.resources.vector import milli_text
+from mesos_py.resources.wording import in_words, scalars_in_words
 
 
 def subject(wait: Wait) -> str:
@@ -22,7 +23,7 @@ def subject(wait: Wait) -> str:
     if need.gang and wait.count > 1:
         same = f" in one {need.same!r}" if need.same and not need.same_is_preferred else ""
         return f"the {wait.count} tasks{named} that start together{same}"
-    return f"the next task{named or f' of {need.resources}'}"
+    return f"the next task{named or f' of {in_words(need.resources)}'}"
 
 
 def describe(done: Pass, wait: Wait) -> str:
@@ -33,9 +34,7 @@ def describe(done: Pass, wait: Wait) -> str:
     now_s, verdict = done.model.now_s, done.verdicts.get(wait)
     if wait.lapsed_until_s > now_s:
         left = format_duration(wait.lapsed_until_s - now_s)
-        return (
-            f"the framework did not use the resources booked for it; the next attempt is in {left}"
-        )
+        return f"the framework did not use the resources kept for it; the next attempt is in {left}"
     if verdict is None:
         return _never(done, wait)
     bookings = [each for each in done.model.bookings if each.wait is wait]
@@ -115,7 +114,7 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         booking = verdict.ahead
     if site is not None and verdict.obstacle == "booked":
         why = windows.describe(model.in_the_way(wait, site), model.now_s)
-        yield f"{site.agent.host.hostname} has room, but {why} (booked)"
+        yield f"{site.agent.host.hostname} has room, but {why}"
     elif site is not None and verdict.obstacle != "nothing-free":
         why = refusal_reason(
             model.rules, verdict.obstacle, wait.contender, site.agent, wait.need.resources
@@ -152,7 +151,7 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     scarcest = wait.main_resource(capacity)
     exceeded = (n for n in (scarcest, *wait.size) if wanted[n] > share[n])
     name = next(exceeded, scarcest)
-    amounts = f"{name}:{milli_text(share[name])}"
+    amounts = scalars_in_words({name: share[name]})
     if not verdict.is_entitled and "early" not in verdict.refusals:
         text = f"it would exceed its user's share ({amounts}), so it waits for tasks to end"
         if any(held.values()):
@@ -166,7 +165,7 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         return f"{within}, and {text}" if verdict.is_entitled else text
     if "protected" in verdict.refusals:
         ripe_s = wait.ripe_s(done.model.now_s, policy.options.fair_share_wait_s)
-        text = f"{within}, but the tasks in its way are not cheap to preempt"
+        text = f"{within}, but the tasks in its way are protected from preemption"
         if ripe_s > done.model.now_s and not (
             verdict.future and verdict.future.is_certain and verdict.future.start_s < ripe_s
         ):
@@ -181,7 +180,7 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         text = f"{within}, but preempting the tasks in its way would take their users below theirs"
         if "scattered" in verdict.refusals:
             text += ", and the free resources are scattered in pieces that are too small for it"
-    return f"{text} (a guarantee or ownership would start it at once)"
+    return f"{text} (a guarantee for its role would start it at once)"
 
 
 def _start(done: Pass, booking: Booking) -> str:
@@ -196,11 +195,11 @@ def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
     who = f"framework {owner.name!r} ({owner.framework_id})"
     if owner is wait.contender:
         who = f"the same user's {booking.wait.need.name!r}"
-    text = f"freed resources are booked for {who}"
+    text = f"freed resources are kept for {who}"
     if booking.is_certain:
         left = format_duration(max(1.0, booking.start_s - done.model.now_s))
         text += f", which starts in at most {left}"
-    return f"{text} (held)"
+    return text
 
 
 def _backfill_advice(done: Pass, wait: Wait, booking: Booking) -> str:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 from master.allocator.needs import allows
-from master.allocator.placement import exclusion, usable_by
+from master.allocator.placement import capacity_for, exclusion, usable_by
 from master.allocator.quantities import count_fitting, subtract
 from master.allocator.reservations import Reservations
 from master.allocator.roles import Contender
@@ -23,8 +23,10 @@ from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
+from mesos_py.resources.wording import in_words
 
 _GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
+_UNITS: Final = {"mem": "MB of memory", "disk": "MB of disk"}
 # Resources by agent ID.
 _Amounts: TypeAlias = Mapping[str, Resources]
 
@@ -65,7 +67,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
         if agent.connected
     ]
     if not agents:
-        return [f"{what} {wanted}, and no agent is connected"]
+        return [f"{what} {in_words(wanted)}, and no agent is connected"]
     contender = Contender(framework.framework_id, need.role)
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
@@ -89,8 +91,9 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
         return [f"{what} {_too_large(wanted, list(totals.values()))}{note}"]
     allowed = [agent for agent in large if agent.active and not codes[agent.agent_id]]
     closed = _closed([a for a in large if not a.active or codes[a.agent_id]], codes, reservations)
-    if not allowed:
-        return [f"{what} {wanted}, and every agent with that much is closed to it: {closed}"]
+    if not allowed or _awaits_inactive_agents(contender, need, large, codes):
+        which = "the agents that could run it are" if allowed else "every agent with that much is"
+        return [f"{what} {in_words(wanted)}, and {which} closed to it: {closed}"]
     note = f"; closed to it: {closed}" if closed else ""
     note += _withheld(c, matching, wanted)
     if (room := _room(need, allowed, totals)) < _together(need):
@@ -98,6 +101,20 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     free = {a.agent_id: usable_by(contender, _free_for(c, framework, a.agent_id)) for a in allowed}
     why = _why_no_room(need, allowed, free, contender.uses_gpu_surplus, now)
     return [f"{what} {why}{note}"] if why else []
+
+
+def _awaits_inactive_agents(
+    contender: Contender, need: Need, agents: Sequence[AgentRow], codes: Mapping[str, str]
+) -> bool:
+    """Return whether work is too large for the GPU surplus, but fits once agents return."""
+    if not contender.uses_gpu_surplus:
+        return False
+    usable = [each for each in agents if not codes[each.agent_id]]
+    active = [each for each in usable if each.active]
+    totals = {each.agent_id: usable_by(contender, each.total) for each in active}
+    idle = {each.agent_id: capacity_for(contender, each) for each in usable}
+    fitting = min(_room(need, active, totals), _room(need, usable, idle))
+    return _room(need, active, idle) < _together(need) <= fitting
 
 
 def _withheld(c: Cluster, agents: Sequence[AgentRow], wanted: Resources) -> str:
@@ -111,7 +128,7 @@ def _why_no_room(
 ) -> str:
     """Explain why tasks cannot start now on agents that are large enough, or return ""."""
     count = _together(need)
-    wanted = _gang(need) if count > 1 else str(need.resources)
+    wanted = _gang(need) if count > 1 else in_words(need.resources)
     if on_surplus:
         idle = {agent.agent_id: surplus_of(agent.total, agent.total.plain) for agent in agents}
         if _room(need, agents, idle) < count:
@@ -132,7 +149,7 @@ def _why_no_room(
     if _room(need, agents, left) >= count:
         return ""
     windows = [each for name in free if left[name] != free[name] for each in reached[name]]
-    return f"{wanted}, and what is free is booked: {describe(windows, now.monotonic_s)} (booked)"
+    return f"{wanted}, and there is room, but {describe(windows, now.monotonic_s)}"
 
 
 def _together(need: Need) -> int:
@@ -140,7 +157,7 @@ def _together(need: Need) -> int:
 
 
 def _gang(need: Need) -> str:
-    text = f"room for a gang of {_together(need)} x {need.resources}"
+    text = f"room for a gang of {_together(need)} x ({in_words(need.resources)})"
     text += f", at most {need.per_agent} per agent" if need.per_agent else ""
     is_bound = need.same and not need.same_is_preferred
     return text + (f", on agents with one value of attribute {need.same!r}" if is_bound else "")
@@ -200,13 +217,17 @@ def _agents(count: int) -> str:
     return "1 agent" if count == 1 else f"{count} agents"
 
 
+def _amount(name: str, milli: int) -> str:
+    return f"{milli_text(milli)} {_UNITS.get(name, name)}"
+
+
 def _too_large(wanted: Resources, totals: list[Resources]) -> str:
     """Describe resources that exceed every agent, as in `100 cpus, largest agent has 2`."""
     parts: list[str] = []
     for name, milli in wanted.scalars.items():
         largest = max(amount.scalars.get(name, 0) for amount in totals)
         if largest < milli:
-            parts.append(f"{milli_text(milli)} {name}, largest agent has {milli_text(largest)}")
+            parts.append(f"{_amount(name, milli)}, largest agent has {milli_text(largest)}")
     for name in [*wanted.ranges, *wanted.sets]:
         part = Resources(
             ranges={name: wanted.ranges[name]} if name in wanted.ranges else {},
@@ -216,7 +237,7 @@ def _too_large(wanted: Resources, totals: list[Resources]) -> str:
             parts.append(f"{part}, no agent has it")
     if parts:
         return "; ".join(parts)
-    return f"{wanted}: no single agent has all of these"
+    return f"{in_words(wanted)}: no single agent has all of these"
 
 
 def _not_free(wanted: Resources, free: list[Resources]) -> str:
@@ -226,6 +247,6 @@ def _not_free(wanted: Resources, free: list[Resources]) -> str:
         maximum = max(amount.scalars.get(name, 0) for amount in free)
         if maximum < milli:
             parts.append(
-                f"{milli_text(milli)} {name}, at most {milli_text(maximum)} are free on one agent"
+                f"{_amount(name, milli)}, at most {milli_text(maximum)} are free on one agent"
             )
-    return "; ".join(parts) or f"{wanted}: not free together on one agent now"
+    return "; ".join(parts) or f"{in_words(wanted)}: not free together on one agent now"

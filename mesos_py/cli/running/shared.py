@@ -17,6 +17,7 @@ from mesos_py.model.image_runtimes import lacks_runtime, required_runtime
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role
 from mesos_py.resources.vector import EMPTY
+from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.gangs import GangLayout, add_variables
 from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.needs import Need
@@ -310,7 +311,7 @@ class SharedPlacement:
     def _demand(self) -> str:
         spec = self._job.spec
         ports = f" and {spec.ports} ports" if spec.ports else ""
-        return f"the gang needs {spec.instances} x ({spec.each}{ports})"
+        return f"the gang needs {spec.instances} x ({in_words(spec.each)}{ports})"
 
     def _assign(
         self,

@@ -41,7 +41,7 @@ def test_explain_reports_a_resource_need_larger_than_any_agent(world):
     assert findings(framework)[0] == "it needs 100 cpus, largest agent has 2"
     need(framework, "cpus:100;mem:1000;ports:[80-80];racks:{a}", "big")
     assert findings(framework)[0] == (
-        "'big' needs 100 cpus, largest agent has 2; 1000 mem, largest agent has 200; "
+        "'big' needs 100 cpus, largest agent has 2; 1000 MB of memory, largest agent has 200; "
         "ports:[80-80], no agent has it; racks:{a}, no agent has it"
     )
 
@@ -52,14 +52,14 @@ def test_explain_reports_a_resource_need_that_no_single_agent_can_satisfy(world)
     framework = world.framework()
     need(framework, "cpus:4;mem:4000;ports:[80-80]")
     assert findings(framework)[0] == (
-        "it needs cpus:4;mem:4000;ports:[80-80]: no single agent has all of these"
+        "it needs 4 CPUs, 3.9 GB, ports:[80-80]: no single agent has all of these"
     )
 
 
 def test_explain_reports_that_no_agent_is_connected(world):
     framework = world.framework()
     need(framework, "cpus:1", "web")
-    assert findings(framework)[0] == "'web' needs cpus:1, and no agent is connected"
+    assert findings(framework)[0] == "'web' needs 1 CPU, and no agent is connected"
 
 
 def test_explain_reports_no_connected_agent_if_the_only_agent_disconnects(world):
@@ -101,7 +101,7 @@ def test_explain_reports_a_resource_need_blocked_by_ports_in_use(world):
     framework.start("t1", text="cpus:1;ports:[80-80]")
     need(framework, "cpus:1;ports:[80-80]")
     assert findings(framework)[0] == (
-        "it needs cpus:1;ports:[80-80]: not free together on one agent now"
+        "it needs 1 CPU, ports:[80-80]: not free together on one agent now"
     )
 
 

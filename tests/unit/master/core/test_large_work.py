@@ -59,7 +59,7 @@ def test_resources_held_for_a_large_task_stay_held_until_it_starts():
     large = large_behind(scene, 1, 1000.0)
     small = Queue(scene, "small", 1, 20.0)
     scene.run_until(30)
-    assert "booked for framework 'large'" in small.explained()
+    assert "kept for framework 'large'" in small.explained()
     assert "starts when tasks without a time limit have ended" in large.explained()
     scene.loop.run()
 

@@ -244,7 +244,7 @@ def test_need_that_only_the_share_of_the_group_holds_back_is_explained():
     cluster.run_for(RECLAIM_S)
     c = cluster.core.cluster
     (why,) = c.allocator.explain_needs(next(iter(c.frameworks)), c.ledger, cluster.loop.now_s)
-    assert "would exceed its user's share (cpus:1)" in why
+    assert "would exceed its user's share (1 CPU)" in why
 
 
 def test_borrower_with_its_share_on_an_owned_host_does_not_preempt_the_owner_elsewhere():

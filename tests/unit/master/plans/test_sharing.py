@@ -202,7 +202,7 @@ def test_share_is_reclaimed_from_old_tasks_only_after_the_fair_share_wait():
     first, second = start(cluster, "a", 4), start(cluster, "b", 4)
     cluster.run_for(500)
     assert first.notices == []
-    assert "not cheap to preempt" in consumer(cluster, "b").reason
+    assert "protected from preemption" in consumer(cluster, "b").reason
     cluster.run_for(100)
     assert counts(first, second) == (2, 2)
 

@@ -43,9 +43,9 @@ def test_reason_for_protected_work_gives_the_remaining_wait_and_suggests_a_guara
     h.round()
     h.advance(3600.0)
     text = why(h)
-    assert "it is within its user's share (cpus:1)" in text
-    assert "not cheap to preempt until it has waited another 11 h 0 min" in text
-    assert "a guarantee or ownership would start it at once" in text
+    assert "it is within its user's share (1 CPU)" in text
+    assert "protected from preemption until it has waited another 11 h 0 min" in text
+    assert "a guarantee for its role would start it at once" in text
     assert "starts when tasks without a time limit have ended" in text
 
 
@@ -59,7 +59,7 @@ def test_reason_for_a_need_beyond_its_share_gives_the_share():
     h = waiting(cost=0.0)
     wants(h, 1, "cpus:3")
     text = why(h)
-    assert "it would exceed its user's share (cpus:2)" in text
+    assert "it would exceed its user's share (2 CPUs)" in text
     assert "--priority" not in text
 
 
@@ -115,7 +115,7 @@ def test_reason_names_the_booking_ahead_and_the_time_limit_that_would_backfill()
     h.round()
     h.framework("f", "w", user="wide", needs=(need("cpus:1", 1, "w"),))
     text = why(h)
-    assert "booked for framework 'WIDE' (wide), which starts in at most 10 min 0 s (held)" in text
+    assert "kept for framework 'WIDE' (wide), which starts in at most 10 min 0 s" in text
     assert text.endswith("with a --time-limit under 10 min 0 s, it could start now")
 
 
@@ -134,7 +134,7 @@ def test_reason_for_a_lapsed_need_gives_the_next_attempt():
         for grant in h.cycle():
             h.decline(grant, 3600.0)
         h.advance(1.0)
-    assert "did not use the resources booked for it; the next attempt is in 4 min 59 s" in why(h)
+    assert "did not use the resources kept for it; the next attempt is in 4 min 59 s" in why(h)
 
 
 def test_need_that_runs_has_no_reason():
@@ -182,7 +182,7 @@ def test_reason_names_the_booking_that_keeps_a_priority_from_preempting():
     h.advance(1.0)
     h.framework("urgent", "hog", user="hog", needs=(need("cpus:1", role="hog", priority=5),))
     text = why(h, "urgent")
-    assert "booked for framework 'F' (f)" in text
+    assert "kept for framework 'F' (f)" in text
     assert "with a --time-limit under 49 min 59 s" in text
 
 
@@ -239,4 +239,4 @@ def test_reason_announces_no_preemption_if_the_cheap_tasks_are_too_few(wanted):
     hog(h, "a0", "cpus:1", 3, cost=None)
     hog(h, "a0", "cpus:1", 1)
     h.framework("f", needs=(wanted,))
-    assert "not cheap to preempt until it has waited another 12 h" in why(h)
+    assert "protected from preemption until it has waited another 12 h" in why(h)

@@ -10,6 +10,7 @@ from mesos_py.security.authorization.actions import Action
 from tests.kit.denials import caller_without
 from tests.kit.master.calendar import HOUR, book, maintain
 from tests.kit.master.core import World
+from tests.kit.master.operators import Operator
 
 
 def cause(world, text="cpus:4", count=1, role="*", info=None, **fields):
@@ -37,7 +38,7 @@ def world():
 )
 def test_reservation_is_the_cause_only_for_work_that_reaches_into_it(world, need, is_booked):
     book(world, resources="cpus:2")
-    expected = "what is free is booked: advance reservation 'demo' starts in"
+    expected = "there is room, but advance reservation 'demo' starts in"
     found = cause(world, **need)
     assert expected in found if is_booked else found == ""
 
@@ -79,3 +80,19 @@ def test_framework_on_the_gpu_surplus_is_told_what_the_free_gpus_keep():
     assert "free GPUs keep half" in text
     assert "--gpus" in text
     assert "only GPU-capable frameworks" in cause(world, "gpus:1", info=info)
+
+
+def test_wait_for_an_agent_out_of_service_is_not_blamed_on_gpus():
+    world = World()
+    world.agent("gpu", "cpus:8;mem:4096;gpus:2")
+    Operator(world).deactivate(world.agent("cpu", "cpus:8;mem:4096"))
+    text = cause(world, "cpus:5;mem:128", info={"uses_gpu_surplus": True})
+    assert text.startswith("it needs 5 CPUs, 128 MB, and the agents that could run it are closed")
+    assert "GPU" not in text
+
+
+def test_wait_for_maintenance_of_a_gpu_agent_is_not_blamed_on_gpus():
+    world = World()
+    world.agent("gpu", "cpus:8;mem:4096;gpus:2")
+    maintain(world, "gpu", HOUR)
+    assert "but maintenance starts in" in cause(world, "cpus:1", max_task_s=2 * HOUR)

@@ -1,0 +1,33 @@
+"""Describe resources in plain words, for messages to users."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+
+from mesos_py.base.human_units import format_size
+from mesos_py.resources.scalars import MILLI, milli_text
+
+if TYPE_CHECKING:
+    from mesos_py.resources.vector import Resources
+
+_UNITS: Final = {"gpus": "GPU", "cpus": "CPU", "mem": "", "disk": " disk"}
+
+
+def scalars_in_words(scalars: Mapping[str, int]) -> str:
+    """Format amounts in thousandths as "2 GPUs, 8 CPUs, 16 GB"."""
+    parts = []
+    for name in filter(scalars.__contains__, dict.fromkeys([*_UNITS, *scalars])):
+        milli = scalars[name]
+        if name in ("mem", "disk"):
+            parts.append(format_size(milli * 2**20 // MILLI).replace(".0 ", " ") + _UNITS[name])
+        else:
+            unit = _UNITS[name] + "s" * (milli != MILLI) if name in _UNITS else name
+            parts.append(f"{milli_text(milli)} {unit}")
+    return ", ".join(parts)
+
+
+def in_words(resources: Resources) -> str:
+    """Format resources as "1 CPU, 128 MB, ports:[80-80]"."""
+    items = resources.only(lambda name: name not in resources.scalars)
+    return ", ".join(filter(None, (scalars_in_words(resources.scalars), str(items or ""))))
