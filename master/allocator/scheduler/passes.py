@@ -186,8 +186,8 @@ class Pass:
             if verdict.left < wait.count or verdict.obstacle:
                 continue
             if not wait.keeps_booking:
-                if self._placer.fits(wait):
-                    self._serve(wait, 1, 0)
+                if wait.borrowing or self._placer.fits(wait):
+                    self._serve(wait, 1, wait.borrowing)
             elif not self._hand_over(wait):
                 self._serve(wait, 1, verdict.left, is_firm=True)
 

@@ -315,7 +315,8 @@ class Scheduler:
             bookings = by_wait.get(wait, [])
             placed = [each for each in bookings if each.state in _PLACED]
             freeing = sum(each.count for each in placed if each.state is State.FREEING)
-            if (freeing or any(each.is_borrowing for each in placed)) and not wait.paid:
+            wait.borrowing = sum(each.count for each in placed if each.is_borrowing)
+            if (freeing or wait.borrowing) and not wait.paid:
                 wait.deficit = done.model.deficit
             if any(each.is_new for each in verdict.victims):
                 wait.preempted_s, wait.preempted_turn = now_s, turns.get(wait, 0)
@@ -337,7 +338,8 @@ class Scheduler:
                 wait.gave_up_s, wait.booked_s = now_s, now_s if is_booked else math.inf
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
-            offerable = [each for each in placed if each.is_offerable]
+            # A new loan frees its CPUs right after this pass, and must keep its turn until then.
+            offerable = [each for each in placed if each.is_offerable or each.is_borrowing]
             if is_offer_due or wait.ready_s == math.inf or wait.has_grown:
                 self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))
             wait.has_grown = False

@@ -61,6 +61,7 @@ class Wait:
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
         preempted_turn: The entry's position in that pass, which breaks ties in `preempted_s`.
         freeing: The number of `paid` tasks whose victims have not exited yet.
+        borrowing: The number of tasks that the last pass placed on borrowed CPUs.
         deficit: How far the free resources fell short of the unmet guarantees before the
             preemption or loan. The `paid` or borrowing tasks may start despite this shortfall.
         booked_s: When a future start was booked. The value is kept until a task starts.
@@ -89,6 +90,7 @@ class Wait:
     preempted_s: float = math.inf
     preempted_turn: int = 0
     freeing: int = 0
+    borrowing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf
     turn: int = 0

@@ -18,6 +18,22 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "preemptions-of-one-pass-are-confirmed-in-their-order": Scenario(
+        agents=((4, 8, 0), (4, 8, 0)),
+        jobs=(
+            Job(user="bob", count=13, role="b", scheduler="transactions", preemptible=True),
+            Job(user="bob", count=2, role="b", start_s=16, preemptible=True),
+            Job(user="bob", count=5, start_s=38, preemptible=True),
+        ),
+        roles=(
+            Role(name="a", guarantee=(4, 8, 0), lend=True),
+            Role(name="b", borrow=True),
+        ),
+        plan=Plan(delay_s=0),
+        length_s=108000,
+        steady=True,
+        twin="split",
+    ),
     "own-task-is-not-killed-only-to-bring-its-user-within-the-share": Scenario(
         ((8, 16, 0), LARGE, (4, 8, 2)),
         (
@@ -365,6 +381,7 @@ SEEDS = {
     "cycle-sees-the-loan-chosen-before-a-transaction": 540390,
     "each-of-several-claimants-gets-what-it-preempted": 40404,
     "short-work-borrows-while-an-unused-guarantee-is-not-free": 540320,
+    "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
 }
 
 
