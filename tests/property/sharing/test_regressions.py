@@ -382,6 +382,7 @@ SEEDS = {
     "each-of-several-claimants-gets-what-it-preempted": 40404,
     "short-work-borrows-while-an-unused-guarantee-is-not-free": 540320,
     "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
+    "victim-of-other-work-is-no-lender": 560330,
 }
 
 

@@ -272,6 +272,10 @@ class ShortWorkStarts(QuietCheck):
             return False
         if not victim.job.pausable or _is_ending(victim, task):
             return False
+        # A task that is being preempted for other work will never lend.
+        own_id = getattr(self.cluster.framework_of(work), "framework_id", "")
+        if self._noticed.get(task, own_id) != own_id:
+            return False
         if victim.owner == work.owner and victim.job.priority >= work.job.priority:
             return False
         needed_s = _loan_needed_s(work) + START_S
