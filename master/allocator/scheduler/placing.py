@@ -164,6 +164,8 @@ class Placer:
         risky = set() if wait.need.max_task_s else self._agents_with_windows_ahead(role)
         if not (wait.need.max_task_s or wait.keeps_booking):
             risky = risky | self.booked
+        with_windows = model.policy.reach.with_windows if wait.need.gang else ()
+        reserved = {a.agent_id for a in with_windows if model.rules.has_reservation(role, a)}
 
         def fit(agent_id: str) -> tuple[float, ...]:
             free = model.spare(agent_id) or self._vacancies.unallocated(model.policy.view, agent_id)
@@ -172,6 +174,10 @@ class Placer:
                 joins_long_tasks(wait.need.resources, wait.need.max_task_s) and not wait.need.gang
             )
             since_s = busy_since_s(model.units.tasks_on(agent_id)) if is_long else 0
+            if agent_id in reserved:
+                # Members in a reservation may take what is free for other roles' guarantees. Place
+                # those members first, so that the others are checked against what is left.
+                return -1, since_s, gpus, cpus
             if not wait.need.service:
                 return agent_id in risky, since_s, gpus, cpus
             instances = model.units.members_on(agent_id, wait) if wait.covered else 0

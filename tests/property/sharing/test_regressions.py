@@ -383,6 +383,7 @@ SEEDS = {
     "short-work-borrows-while-an-unused-guarantee-is-not-free": 540320,
     "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
     "victim-of-other-work-is-no-lender": 560330,
+    "gang-fills-its-reservation-before-other-agents": 560379,
 }
 
 
