@@ -244,8 +244,10 @@ class Lending:
         model, future = self._model, site.future
         ends_s = model.now_s + (wait.need.max_task_s or math.inf) * BORROWER_SLOWDOWN
         is_late = future is not None and ends_s > future.start_s
-        if future is not None and is_late and (future.is_certain or future.kept.get("cpus")):
-            return False
+        if future is not None and is_late:
+            is_tight = future.is_certain and not covers(future.slack, wait.size)
+            if is_tight or future.kept.get("cpus"):
+                return False
         others = {name: milli for name, milli in wait.size.items() if name != "cpus"}
         is_open = not (site.overdrawn or self._is_reserved(site) or model.is_declined(wait, site))
         return is_open and covers(model.room(wait, site), others)
@@ -262,6 +264,8 @@ class Lending:
         model, agent_id, mark = self._model, site.agent.agent_id, self._model.mark()
         if not (lacking := self._missing(wait, site)):
             return None
+        if site.future is not None and not self._lacks_only_cpus(wait, site):
+            return None  # Earlier borrowers have used up what the booking can spare.
         lenders = [each for each in model.units.on(agent_id) if each in model.lenders]
         is_own = (may_borrow(model, wait, each, site.pool, is_within=False) for each in lenders)
         if is_within or any(is_own):

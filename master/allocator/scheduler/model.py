@@ -375,7 +375,7 @@ class Model:
             uncharged = subtract(future.charged, future.kept)
             self._add(future.charged, uncharged, -1)
             self._charge(future.owner.pair, site, uncharged, -1)
-        if future is not None and self.ends_s(wait) > future.start_s:
+        if future is not None and (is_borrowing or self.ends_s(wait) > future.start_s):
             self._add(future.slack, amounts, -1)
         self._charge(contender.pair, site, amounts, 1)
         for node in site.pool.shares.path(*contender.pair):

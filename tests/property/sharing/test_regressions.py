@@ -384,6 +384,7 @@ SEEDS = {
     "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
     "victim-of-other-work-is-no-lender": 560330,
     "gang-fills-its-reservation-before-other-agents": 560379,
+    "short-work-borrows-what-a-booked-start-can-spare": 560806,
 }
 
 
