@@ -10,6 +10,7 @@ from master.allocator.user_caps import UserCaps
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
+from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.outcomes import never_arrived
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call
@@ -151,7 +152,7 @@ def test_reason_names_the_cap(make, cap, size, reason):
     h, _ = lab(make, cap, "cpus:8")
     submit(h, size=size)
     h.cycle()
-    assert h.why("f") == [f"the next task of {size}: {reason} (limit)"]
+    assert h.why("f") == [f"the next task of {in_words(Resources.parse(size))}: {reason} (limit)"]
 
 
 @pytest.mark.parametrize(("running", "kind"), [(1, "gang"), (2, "service")])
