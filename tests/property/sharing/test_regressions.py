@@ -6,7 +6,7 @@ import pytest
 
 from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
-from tests.kit.sharing.scenario import Job, Plan, Role, Scenario
+from tests.kit.sharing.scenario import Job, Plan, Role, Scenario, Window
 
 pytestmark = pytest.mark.long
 
@@ -18,6 +18,25 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "no-loan-delays-a-start-that-time-limits-guarantee": Scenario(
+        agents=((4, 16, 0), (4, 16, 0)),
+        jobs=(
+            Job(user="ann", count=2, size=(2, 4, 0), scheduler="transactions"),
+            Job(user="ann", count=1, pausable=True),
+            Job(user="dee", count=1, start_s=6241, run_s=(20,), limit_s=600),
+            Job(
+                user="dee",
+                count=2,
+                size=(3, 6, 0),
+                role="b/x",
+                start_s=6641,
+                run_s=(390,),
+                limit_s=620,
+            ),
+        ),
+        length_s=72000,
+        windows=(Window(hosts=(1,), start_s=6341, end_s=9140),),
+    ),
     "preemptions-of-one-pass-are-confirmed-in-their-order": Scenario(
         agents=((4, 8, 0), (4, 8, 0)),
         jobs=(

@@ -7,7 +7,7 @@ from tests.kit.sharing import sizes
 from tests.kit.sharing.checks import victims
 from tests.kit.sharing.checks.base import Check
 from tests.kit.sharing.checks.victims import tasks_of
-from tests.kit.sharing.checks.waits import START_S, QuietCheck, rivals_of
+from tests.kit.sharing.checks.waits import START_S, QuietCheck, certain_start_s, rivals_of
 from tests.kit.sharing.sizes import EPSILON
 from tests.kit.sharing.state import SHORT_LIMIT_S
 
@@ -266,6 +266,15 @@ class ShortWorkStarts(QuietCheck):
 
         return victims.search(state, work, 1, units, keeps_shares, is_enough=is_enough)
 
+    def _would_delay(self, work, host, rival):
+        """Return whether a borrower on a host could delay a start that time limits guarantee."""
+        state = self.state
+        start_s = certain_start_s(state, rival)
+        if start_s > state.now_s + 1.25 * (work.job.limit_s + 10):
+            return False
+        ended = {task for task in state.tasks.values() if task.deadline_s <= start_s}
+        return not state.room(rival, ended, headroom=False, booked={host: work.size})
+
     def _may_pause(self, work, unit, rivals):
         state, victim, task = self.state, unit[0].work, unit[0]
         if state.scenario.plan or victim.size[2]:
@@ -285,6 +294,8 @@ class ShortWorkStarts(QuietCheck):
         if task.deadline_s < math.inf and (rivals or state.windows()):
             return False
         if any(window.role or window.start_s < state.now_s + 900 for window in state.windows()):
+            return False
+        if any(self._would_delay(work, each.host, rival) for each in unit for rival in rivals):
             return False
         return victims.is_lowest_batch(victim, state) and all(
             victims.units_within(state, work, node, self.shares.low(node))
