@@ -29,11 +29,11 @@ from typing import Final, NamedTuple, Self
 ROOT: Final = Path(__file__).parents[2]
 CACHE: Final = ROOT / ".cache" / "vm"
 SCRIPTS: Final = ROOT / "tests" / "vm"
-# Installed besides the base dependencies. Spark, Dask, the browser and the flow solvers are not.
-EXTRAS: Final = ("docker", "network", "mapreduce", "rdd", "webhdfs", "plot")
+# Installed besides the base dependencies. Spark, the browser and the flow solvers are not.
+EXTRAS: Final = ("docker", "dask", "notify", "mapreduce", "rdd", "webhdfs", "plot")
 TEST_TOOLS: Final = (
     *("setuptools", "pytest", "pytest-asyncio", "pytest-xdist", "hypothesis"),
-    *("mrjob", "networkx", "pyyaml", "grimp"),
+    *("mrjob", "networkx", "pyyaml", "grimp", "joblib"),
 )
 _INSTALL: Final = """
 set -e

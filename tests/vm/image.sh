@@ -14,7 +14,7 @@ readonly PACKAGES=(
     docker.io docker-cli docker-buildx docker-compose busybox-static zookeeper default-jre-headless
     slurm-wlm slurm-wlm-torque munge openmpi-bin libopenmpi-dev mpich libmpich-dev hpcc
     haproxy apache2-bin httperf wrk nghttp2-client runc skopeo umoci tini docker-registry zstd
-    postgresql
+    postgresql openssh-client sudo
 )
 # Tests start these daemons themselves.
 readonly DISABLED=(docker.service docker.socket containerd.service haproxy.service munge.service

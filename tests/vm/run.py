@@ -26,17 +26,23 @@ VM_TESTS: Final = (
     "tests/system/images/test_containers.py",
     "tests/system/torque/test_torque.py::test_slurm_job_wider_than_the_running_nodes_completes",
 )
+_LAUNCHER_TEST: Final = (
+    "tests/unit/agent/os_level/test_signalling.py::"
+    "test_program_behind_a_real_launcher_gets_its_notice_and_saves"
+)
 # Tests that need only the image's programs.
 CHROOT_TESTS: Final = (
     *("tests/system/docker", "tests/system/deploy", "tests/system/torque", "tests/system/mpi"),
     *("tests/integration/mpi", "tests/integration/webfarm", "tests/integration/agent/image_store"),
     "tests/unit",
     # The image lacks the packages that these need.
-    *("--ignore=tests/unit/frameworks/flow", "--ignore=tests/unit/frameworks/dask"),
+    "--ignore=tests/unit/frameworks/flow",
     "--ignore=tests/unit/bench/test_flow_figures.py",
     # mrjob imports `pipes`, which Python 3.13 removed.
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_log4j.py",
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_main.py",
+    # These launchers come from conda-forge, not from the image.
+    *(f"--deselect={_LAUNCHER_TEST}[{name}" for name in ("uv", "conda", "micromamba")),
     # The image has no Prometheus.
     "--ignore=tests/unit/deploy/test_monitoring.py",
 )
