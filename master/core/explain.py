@@ -24,6 +24,7 @@ from mesos_py.base.enums import name_of
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import NotFound
 from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -67,7 +68,9 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     if running and not uncovered:
         tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
         found.append(f"{tasks}; the framework has declared no unmet needs")
-    found.extend(report.summary(c, framework, now))
+    # These statistics help the author of a scheduler, and would mix all jobs of an owner.
+    if not JOB_FRAMEWORK_ID.fullmatch(framework.framework_id):
+        found.extend(report.summary(c, framework, now))
     watching = framework.framework_id in c.transactions.watchers
     if watching and framework.suppressed.issuperset(framework.roles):
         return [*found, *_unreachable(c), *usage_findings(c, framework)]

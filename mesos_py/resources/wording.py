@@ -24,7 +24,7 @@ def scalars_in_words(scalars: Mapping[str, int]) -> str:
         else:
             unit = _UNITS[name] + "s" * (milli != MILLI) if name in _UNITS else name
             parts.append(f"{milli_text(milli)} {unit}")
-    return ", ".join(parts)
+    return ", ".join(parts) + " of memory" * (list(scalars) == ["mem"])
 
 
 def in_words(resources: Resources) -> str:

@@ -303,7 +303,7 @@ def show_job(job: Json) -> None:
         if text:
             echo(f"{title + ':':<11}{text}")
     if job["waiting"] and job["framework_ids"]:
-        echo(f"{'':<11}`mesos-py explain {job['framework_ids'][0]}` shows shares and revocations")
+        echo(f"{'':<11}`mesos-py explain {job['name']}` shows who is ahead")
     runs = [r for i, r in enumerate(job["runs"]) if i < _RECENT_RUNS or r["state"] == "running"]
     section("Runs", runs, _RUNS)
     first, gpus = (_RUN,) if is_batch else (), count_gpus(job.get("resources", {}))

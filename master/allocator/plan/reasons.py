@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from master.allocator.plan.book import Book
-from master.allocator.plan.model import Plan
+from master.allocator.plan.model import UNPLANNED, Plan
 from master.allocator.plan.tree import Node
 from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
@@ -171,7 +171,7 @@ def _why_not_lent(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
 def _why_no_loan(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
     column, target = book.columns[dimension], book.targets[dimension]
     if not leaf.settings.borrow:
-        return "it does not borrow"
+        return "its role is not in the plan" if leaf.path == UNPLANNED else "it does not borrow"
     if not book.tree.lenders:
         return "no consumer lends"
     if not leaf.lenders:

@@ -83,7 +83,8 @@ def _never(done: Pass, wait: Wait) -> str:
         for name, limit in policy.roster.tree[role].policy.limit.items():
             if wait.together * wait.size.get(name, 0) > limit:
                 return f"role {role!r} is limited to {milli_text(limit)} {name} (limit)"
-    return policy.why_never(wait)
+    # A pass also skips the work of a framework that wants no offers at the moment.
+    return policy.why_never(wait) if wait in policy.impossible else ""
 
 
 def summarize(done: Pass, wait: Wait) -> str:

@@ -24,6 +24,7 @@ from mesos_py.resources import Resources, dynamic_ports, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.resources.vector import total as sum_of
+from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.scheduler.placement import best_fit, gang_order
 from mesos_py.v1.types_pb2 import Offer
@@ -269,18 +270,15 @@ class Placer:
         if not free.contains(size):
             too_small = usable(self._room.total(agent)).shortfalls(size)
             lacking = too_small or free.shortfalls(size)
-            amount = " and ".join(
-                f"{wanted} MB of {name}" if name in ("mem", "disk") else f"{wanted} {name}"
-                for name, wanted, _ in lacking
-            )
+            amount = in_words(size.select([name for name, _, _ in lacking]))
             if (
                 self._room.view.is_surplus(agent)
                 and (too_small or "gpus" in free.scalars)
                 and any(name in ("cpus", "mem") for name, _, _ in lacking)
             ):
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
-                return f"less than {amount} free beyond {kept}"
-            return f"less than {amount} {'in total' if too_small else 'free'}"
+                return f"no room for {amount} beyond {kept}"
+            return f"too small to ever fit {amount}" if too_small else f"no room for {amount}"
         if (
             size != self._task.size
             and provisioning.plan(self._version, slot.instance, self._room.free(agent)) is None

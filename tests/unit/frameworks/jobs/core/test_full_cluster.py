@@ -2,6 +2,7 @@
 
 import pytest
 
+from master.core import explain
 from master.core.roles import policies
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.job_world.world import World, batch, service
@@ -160,4 +161,12 @@ def test_waiting_job_is_told_of_every_resource_that_it_lacks():
     for name in ("first", "second"):
         world.apply(batch(name, "forever", cpus=3, gpus=2, mem=128))
         world.run_for(5)
-    assert world.wait_reason("second") == "h0: less than 3 cpus and 2 gpus free"
+    assert world.wait_reason("second") == "h0: no room for 2 GPUs, 3 CPUs"
+    c = world.core.cluster
+    found = [explain.findings(c, each, world.now()) for each in c.frameworks.values()]
+    assert "second" in str(found)
+    assert "transaction" not in str(found)
+
+    world.apply(batch("huge", "forever", cpus=3, gpus=4, mem=128))
+    world.run_for(5)
+    assert world.wait_reason("huge") == "h0: too small to ever fit 4 GPUs"

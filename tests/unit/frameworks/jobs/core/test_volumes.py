@@ -203,7 +203,7 @@ def test_dry_run_counts_the_disk_and_creates_nothing():
     world = World()
     reply = world.apply(db("600MB", instances=4), dry_run=True)
     assert reply["unplaced"] == 1
-    assert "less than 600 MB of disk" in reply["unplaced_reason"]
+    assert "no room for 600 MB disk" in reply["unplaced_reason"]
     assert copies(world) == world.request("GET", "/volumes")["volumes"] == []
 
 

@@ -102,6 +102,14 @@ def test_reason_names_the_limit_of_the_role(size):
     assert "(limit)" in text
 
 
+def test_work_of_a_framework_that_has_just_suppressed_offers_is_not_called_impossible():
+    h = waiting()
+    h.round()
+    h.framework("f", needs=(need("cpus:1", name="job"),), suppressed=frozenset({"*"}))
+    h.round()
+    assert "guarantees" not in str(h.why("f"))
+
+
 def test_reason_names_the_guarantees_that_leave_too_little():
     h = cluster("cpus:4", policies={"q": RolePolicy(guarantee={"cpus": 3000})})
     h.framework("f", needs=(need("cpus:2"),))
