@@ -404,6 +404,7 @@ SEEDS = {
     "victim-of-other-work-is-no-lender": 560330,
     "gang-fills-its-reservation-before-other-agents": 560379,
     "short-work-borrows-what-a-booked-start-can-spare": 560806,
+    "preempted-job-takes-over-the-booking-of-its-users-later-job": 500534,
 }
 
 

@@ -319,6 +319,14 @@ class BookingsAreKept(QuietCheck):
             if is_smallest or (each.owner == work.owner and each.turn < work.turn):
                 self._starts = {}
 
+    def on_end(self, task, finished):
+        # A preempted job waits again, and takes over the place of its user's later work.
+        work = task.work
+        if task.dying and not finished and work not in self._starts:
+            own = (each for each in self._starts if each.owner == work.owner)
+            if any((x.turn, work.job.start_s) <= (work.turn, x.job.start_s) for x in own):
+                self._starts = {}
+
     def on_fault(self):
         self._starts = {}
 
