@@ -14,6 +14,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY, milli_text, total
+from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.needs import Need
 from mesos_py.scheduler.placement import best_fit, divide_gang, gang_order, tightest_groups
 
@@ -243,7 +244,8 @@ def never_fits(ask: GangRequest, agents: Iterable[Resources]) -> str:
         "" if ask.max_per_agent >= ask.slots else f", at most {ask.max_per_agent} on an agent"
     )
     has = "1 agent has" if len(sizes) == 1 else f"{len(sizes)} agents have"
-    return f"needs {ask.slots} x ({ask.each}){per_agent}; {has} room for {fits} when empty"
+    size = in_words(ask.each)
+    return f"needs {ask.slots} x ({size}){per_agent}; {has} room for {fits} when empty"
 
 
 def exceeds_limit(ask: GangRequest, limit: Resources, limit_label: str) -> str:

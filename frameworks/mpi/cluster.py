@@ -19,6 +19,7 @@ from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime
 from mesos_py.operator import OperatorClient
 from mesos_py.resources.usable import for_role
+from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.placement import most_in_one_group
 from mesos_py.v1.types_pb2 import Value
 from mesos_py.wait_reasons import awaits_agents, fetch_findings
@@ -161,7 +162,7 @@ def _exceeds_groups(request: GangRequest, agents: Mapping[str, Agent], role: str
     if room >= request.slots:
         return ""
     supply = f"agents with one {request.same!r} have room for {room} when empty"
-    return f"needs {request.slots} x ({request.each}); {supply}"
+    return f"needs {request.slots} x ({in_words(request.each)}); {supply}"
 
 
 def _to_resources(found: Mapping[str, Value.Scalar]) -> Resources:

@@ -140,10 +140,10 @@ def test_per_agent_limit_caps_the_gang_slots_on_each_agent():
 def test_gang_too_large_for_the_empty_cluster_gets_an_explanation():
     assert never_fits(ask(4), [room(2), room(2)]) == ""
     reported = never_fits(ask(5), [room(2), room(2)])
-    assert reported == "needs 5 x (cpus:1;mem:100); 2 agents have room for 4 when empty"
+    assert reported == "needs 5 x (1 CPU, 100 MB); 2 agents have room for 4 when empty"
     reported = never_fits(ask(3, per_agent=1), [room(9)])
     assert reported == (
-        "needs 3 x (cpus:1;mem:100), at most 1 on an agent; 1 agent has room for 1 when empty"
+        "needs 3 x (1 CPU, 100 MB), at most 1 on an agent; 1 agent has room for 1 when empty"
     )
     assert "0 agents have room for 0" in never_fits(ask(1), [])
 
