@@ -140,4 +140,4 @@ def test_chdir_accepts_the_home_and_shows_why_a_missing_directory_ends_the_shell
         shell.expect("/nope")
         assert shell.process.wait(LIMIT_S) == 126
     # The latest shell of this name has ended, so the name means the one that still runs.
-    assert b"1 index of submission 1" in cluster.cli("job", "cancel", "shell").out
+    assert b"cancelled submission 1" in cluster.cli("job", "cancel", "shell").out

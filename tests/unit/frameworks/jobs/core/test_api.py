@@ -84,7 +84,7 @@ def test_dry_run_reports_the_difference_restarts_and_misfits_and_stores_nothing(
 
     assert {"field": "instances", "old": 2, "new": 4} in change["diff"]
     assert (change["restarts"], change["unplaced"]) == (2, 1)
-    assert "cpus" in change["unplaced_reason"]
+    assert "4 CPUs" in change["unplaced_reason"]
     assert (world.shell.records, len(world.launches())) == (before, 2)
 
 

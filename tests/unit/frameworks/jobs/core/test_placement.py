@@ -67,9 +67,9 @@ def test_update_keeps_instances_spread():
 @pytest.mark.parametrize(
     ("fields", "cause"),
     [
-        ({"cpus": 5}, "cpus"),
+        ({"cpus": 5}, "5 CPUs"),
         ({"mem": "1TB"}, "mem"),
-        ({"gpus": 1}, "gpus"),
+        ({"gpus": 1}, "1 GPU"),
         ({"resources": {"licenses": 1}}, "licenses"),
         ({"require": {"rack": "7"}}, "rack"),
         ({"avoid": {"hostname": ".*"}}, "avoid"),

@@ -269,7 +269,7 @@ def test_system_job_reports_a_full_agent_and_leaves_another_users_old_tasks_alon
     world.run_for(60)
 
     assert set(world.alive()) == set(world.launches("web"))
-    assert "cpus" in world.wait_reason("logs")
+    assert "1 CPU" in world.wait_reason("logs")
 
 
 def test_system_job_with_a_priority_preempts_its_owners_batch_work_on_every_agent():

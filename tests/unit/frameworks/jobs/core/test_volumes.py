@@ -194,7 +194,7 @@ def test_larger_size_grows_the_volume_and_smaller_size_warns():
 
 def test_size_that_does_not_fit_rolls_the_update_back():
     world, host = deployed()
-    assert "MB of disk" in world.apply(db("2GB"), dry_run=True)["unplaced_reason"]
+    assert "GB disk" in world.apply(db("2GB"), dry_run=True)["unplaced_reason"]
     assert world.deploy(db("2GB", update={"deadline": "30s"})) == "rolled_back"
     assert copies(world) == [(host.name, "db-0", 100)]
 
@@ -308,7 +308,7 @@ def test_no_volume_is_created_unless_all_fit_on_one_agent():
     world.run_for(10)
 
     assert copies(world) == []
-    assert "1200 MB of disk" in world.wait_reason("db")
+    assert "1.2 GB disk" in world.wait_reason("db")
 
 
 @pytest.mark.parametrize(
