@@ -22,6 +22,7 @@ from tests.compat.upgrading import (
     upgrade,
     wait_for_file,
 )
+from tests.kit.local import MESOS_PY
 from tests.kit.security import request
 from tests.kit.waiting import LIMIT_S, gone, until
 
@@ -174,7 +175,10 @@ def run_scenario(scenario, a, b):
 
     upgrade(a)
     assert_unchanged()
-    findings = json.loads(cluster.cli("doctor", "--json").out)
+    # Only the current release's doctor knows of old wardens.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cluster, "mesos_py", MESOS_PY)
+        findings = json.loads(cluster.cli("doctor", "--json").out)
     assert [each["status"] for each in findings if each["check"] == "upgrade"] == ["warning"]
 
     # The stored secret and upload reach tasks that start after the upgrade.
