@@ -299,6 +299,8 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
             deadline_s = offers[agent_id].unavailability.start.nanoseconds / 1e9
             notifications.on_drain(s, job, attempt, deadline_s)
             s.journal.seal()
+            # The user of a shell needs time to save work.
+            accepts[agent_id] |= job.spec.task.has_terminal
         if evictions.needs_notice(job, attempt) if is_drain else is_movable(job):
             accepts[agent_id] |= is_drain
             job.vacating = True

@@ -1,8 +1,8 @@
 """The first phase of a drain with a deadline, in which services move their own instances.
 
 The agent knows nothing of this phase, because the master holds back its DRAIN event. Frameworks
-with service instances on the agent get inverse offers. The phase ends when those instances have
-ended, or at the deadline. The master does not wait for a framework that declines.
+with service instances or shells on the agent get inverse offers. The phase ends when those tasks
+have ended, or at the deadline. The master does not wait for a framework that declines.
 
 The phase also waits for each batch task whose time limit ends before the deadline.
 """
@@ -14,7 +14,7 @@ from typing import Final
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Task
 from master.core.tasks.kills import copy_policy, send_kill
-from master.core.tasks.services import service_instances
+from master.core.tasks.services import awaited_by_drain, service_instances
 from mesos_py.base.clock import Now
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import types_pb2 as pb
@@ -28,7 +28,7 @@ def remaining_s(c: Cluster, agent: Agent, now: Now) -> float:
     """Return how much longer the drain may wait for tasks, or 0 if it need not wait."""
     assert agent.drain is not None
     left_s = max(0.0, agent.drain.deadline.nanoseconds / 1e9 - now.wall_s)
-    is_moving = not all(_has_declined(c, task) for task in service_instances(c, agent))
+    is_moving = not all(_has_declined(c, task) for task in awaited_by_drain(c, agent))
     tasks = c.ledger.tenants(agent.agent_id)
     is_finishing = any(each.until_s <= now.monotonic_s + left_s for each in tasks)
     return left_s if is_moving or is_finishing else 0.0

@@ -13,7 +13,7 @@ from master.core.offers import revocation
 from master.core.offers.offer_lifecycle import refuse_seconds
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, InverseFilter, InverseOffer
-from master.core.tasks.services import service_instances
+from master.core.tasks.services import awaited_by_drain
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -61,10 +61,8 @@ def send_pending(c: Cluster, now: Now) -> None:
 
 
 def _awaited(c: Cluster, agent: Agent) -> set[str]:
-    """Return the IDs of the frameworks whose service instances an agent's drain is waiting for."""
-    return (
-        {task.framework_id for task in service_instances(c, agent)} if agent.evacuating else set()
-    )
+    """Return the IDs of the frameworks whose tasks an agent's drain is waiting for."""
+    return {task.framework_id for task in awaited_by_drain(c, agent)} if agent.evacuating else set()
 
 
 def _sweep(c: Cluster) -> None:

@@ -60,8 +60,9 @@ def command(
 
     The agent gets no new tasks. Services move within their update policy, and instances that are
     left at the deadline are stopped. A batch task may finish if its time limit ends before the
-    deadline. A disconnected agent is drained when it reconnects. Use `mesos-py reactivate` to
-    return a drained agent to service, or to cancel a drain that is still waiting.
+    deadline. A shell gets a warning, and may stay until the deadline. A disconnected agent is
+    drained when it reconnects. Use `mesos-py reactivate` to return a drained agent to service, or
+    to cancel a drain that is still waiting.
     """
     from mesos_py.cli import find
 
@@ -149,7 +150,7 @@ def _drain_blocker(agent: Response.GetAgents.Agent, services: evacuation.Service
     if agent.evacuating and agent.service_instances:
         return services.progress([agent])
     if agent.evacuating and agent.running_tasks:
-        return "tasks whose time limits end before the deadline; --force stops them now"
+        return "shells, or tasks whose time limits end before the deadline; --force stops them now"
     if agent.running_tasks:
         return f"{agent.running_tasks} task{'s' if agent.running_tasks != 1 else ''} left"
     return "executors are still running or terminal status updates are unacknowledged"

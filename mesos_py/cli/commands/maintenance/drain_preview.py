@@ -9,6 +9,7 @@ from typing import Final
 from mesos_py.cli import queue_text
 from mesos_py.cli.output import Row
 from mesos_py.config.types import duration_text
+from mesos_py.model.streams import is_attachable
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
@@ -63,6 +64,8 @@ def preview(
             outcome = no_room
         elif limit_s and within_s and task.launched_time + limit_s <= wall_s + within_s:
             outcome = "waits for the time limit of"
+        elif within_s and is_attachable(task.labels):
+            outcome = f"warns the users of shells, and waits up to {duration_text(within_s)} for"
         else:
             outcome = "stops"
         framework_id, name = task.framework_id.value, unit.need or unit.service or task.name

@@ -25,7 +25,7 @@ deadline_option: Final = click.option(
     "--deadline",
     "deadline_s",
     type=DURATION,
-    help="How long services may take to move, and tasks with a time limit to finish.  "
+    help="How long services may take to move, and shells and tasks with a time limit to end.  "
     "[default: 15m]",
 )
 

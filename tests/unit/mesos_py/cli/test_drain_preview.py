@@ -3,6 +3,8 @@
 import pytest
 
 from mesos_py.cli.commands.maintenance.drain_preview import preview
+from mesos_py.model.streams import ATTACHABLE
+from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
@@ -49,6 +51,13 @@ def test_batch_task_is_stopped_unless_its_limit_ends_in_time():
     assert lines(task("long", "a", 1), short) == [
         "the drain stops 1 task: long (1 task)",
         "the drain waits for the time limit of 1 task: short (1 task)",
+    ]
+
+
+def test_shell_is_warned_and_awaited():
+    shell = task("dev", "a", 1, labels={"labels": [{"key": STDIN_LABEL, "value": ATTACHABLE}]})
+    assert lines(shell) == [
+        "the drain warns the users of shells, and waits up to 15m for 1 task: dev (1 task)"
     ]
 
 

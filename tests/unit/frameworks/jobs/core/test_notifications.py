@@ -307,6 +307,24 @@ def test_record_of_a_shell_warns_while_a_drain_waits():
     assert "being drained" in world.column(number, "message")[0]
 
 
+@pytest.mark.parametrize("fails_over", [False, True])
+@pytest.mark.parametrize("user_leaves", [False, True])
+def test_drain_warns_a_lone_shell_and_waits_for_it_until_the_deadline(fails_over, user_leaves):
+    world = World(1)
+    command = "run_s=400" if user_leaves else "forever"
+    number = world.submit(command, terminal=True, interactive=True, rerun=False)
+    world.run_for(2)
+    world.drain(host := world.alive()[0].host, 600)
+    world.run_for(5)
+    if fails_over:
+        world.fail_over()
+    world.run_for(300)
+
+    assert world.column(number, "state") == ["running"]
+    assert "being drained" in world.column(number, "message")[0]
+    world.until(lambda: world.is_drained(host), within_s=110 if user_leaves else 310)
+
+
 def test_record_of_a_shell_warns_before_a_preemption():
     world = World(1)
     number = world.submit("long", cpus=3, interactive=True)
