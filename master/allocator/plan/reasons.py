@@ -10,6 +10,7 @@ from master.allocator.plan.tree import Node
 from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
 from mesos_py.resources.vector import MILLI, milli_text
+from mesos_py.resources.wording import scalars_in_words
 
 
 def units_text(plan: Plan, units: Iterable[int]) -> str:
@@ -55,26 +56,45 @@ def _owner(book: Book) -> str:
 def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
     """Build the reason that a victim's framework is given."""
     claimant, victim = book.leaf(beneficiary.role), book.leaf(victim_role)
-    owned = amount_text(
-        book, {column.name: column.owned[claimant.index] for column in book.columns}
-    )
     if victim is claimant:
         return (
             f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
             f"consumer {victim.path}"
         )
+    owned = _in_words(book, {column.name: column.owned[claimant.index] for column in book.columns})
     if book.owner == claimant.path:
         owned = "this host"
     return (
-        f"reclaimed for {claimant.path} (owns {owned}, {position(book, claimant)}) "
-        f"from {victim.path} ({position(book, victim)})"
+        f"reclaimed for {_consumer(claimant)}, which owns {owned} and uses "
+        f"{_in_words(book, book.held(claimant))}; {_excess(book, victim)}"
     )
 
 
 def rebalanced(book: Book, victim: Node) -> str:
     """Build the reason for a reclaim after a change of plan or interval."""
-    name = book.tree.plan.name
-    return f"reclaimed to rebalance plan {name!r}: {victim.path} ({position(book, victim)})"
+    return f"reclaimed after a change of plan {book.tree.plan.name!r}: {_excess(book, victim)}"
+
+
+def _excess(book: Book, victim: Node) -> str:
+    held, target = _in_words(book, book.held(victim)), _in_words(book, book.usable_target(victim))
+    return f"{_consumer(victim)} uses {held}, but its share is {target}"
+
+
+def _consumer(leaf: Node) -> str:
+    """Name a consumer in a form that can be redacted."""
+    is_planned = leaf.path != UNPLANNED
+    return f"role {leaf.path.removesuffix('/.')!r}" if is_planned else "the work outside the plan"
+
+
+def _in_words(book: Book, amounts: Quantities) -> str:
+    if book.in_slots:
+        return _slots(amount_text(book, amounts))
+    present = {name: amounts[name] for name in book.names if amounts.get(name)}
+    return scalars_in_words(present) or "nothing"
+
+
+def _slots(count: str) -> str:
+    return "1 slot" if count == "1" else f"{count} slots"
 
 
 def position(book: Book, leaf: Node) -> str:
@@ -193,6 +213,4 @@ def _subject(leaf: Node, node: Node) -> str:
 def _amount(book: Book, dimension: int, units: int) -> str:
     name = book.names[dimension]
     amount = milli_text(round(book.in_units(name, units) * MILLI))
-    if book.in_slots:
-        return "1 slot" if amount == "1" else f"{amount} slots"
-    return f"{amount} {name}"
+    return _slots(amount) if book.in_slots else f"{amount} {name}"

@@ -26,7 +26,8 @@ from master.core.tasks import preemption
 from master.core.tasks.kills import revocation_policy, send_kill
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
-from mesos_py.resources import Resources
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.resources.wording import scalars_in_words
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
@@ -322,8 +323,8 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     for revocation in c.revocations.of_framework(framework.framework_id):
         plan = revocation.plan
         agent = c.agents.get(plan.agent_id)
-        where = agent.info.hostname if agent is not None else plan.agent_id
-        what = str(Resources(plan.resources.scalars))
+        where = agent_name(agent.info.hostname) if agent is not None else plan.agent_id
+        what = scalars_in_words(plan.resources.scalars)
         tasks = ", ".join(plan.task_ids[:_MAX_TASKS_SHOWN])
         if len(plan.task_ids) > _MAX_TASKS_SHOWN:
             tasks += f" and {len(plan.task_ids) - _MAX_TASKS_SHOWN} more"
@@ -332,7 +333,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         else:
             left_s = max(0.0, revocation.deadline_s - now.monotonic_s)
             response = f" (it has {revocation.answer})" if revocation.answer else ""
-            text = f"it is asked{response} to release {what} on {where}, or tasks {tasks} will be"
-            text += f" killed in {left_s:.1f} s: {plan.reason}"
+            text = f"tasks {tasks} on {where} will be preempted in {left_s:.1f} s, unless it frees"
+            text += f" {what} there{response}: {plan.reason}"
         found.append(text)
     return found

@@ -30,7 +30,7 @@ _NAMES: Final = re.compile(
     rf"|(?<=role )(?P<role>{_QUOTED})"
     rf"|(?<=advance reservation )(?P<reservation>{_QUOTED})"
     # These patterns match consumer names in the plan allocator's messages. A consumer is a role.
-    r"|(?P<consumer>(?<=reclaimed for )\S+(?= \(owns )|(?<=, and )\S+(?= lends at most | has not\b)"
+    r"|(?P<consumer>(?<=, and )\S+(?= lends at most | has not\b)"
     r"|(?<=the plan puts consumer )\S+)"
 )
 _NOBODY: Final = Caller(Policy(Authorizer(permissive=False)))

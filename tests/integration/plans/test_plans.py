@@ -135,7 +135,7 @@ def test_resource_plan_consumer_reclaims_exactly_the_slots_that_it_lent(cluster)
             killed = batch.wait_for_kills(2)
             for status in killed:
                 assert status.reason == TaskStatus.REASON_CONTAINER_PREEMPTED
-                assert "reclaimed for web (owns 2" in status.message
+                assert "reclaimed for role 'web', which owns 2 slots" in status.message
                 assert gone(pid_of(started[status.task_id.value]))
             survivors = started.keys() - {status.task_id.value for status in killed}
             assert (running(cluster, batch), len(survivors)) == (survivors, 2)
@@ -282,7 +282,7 @@ def check_plan_survives(cluster, replace_master):
         with Workers(cluster, "web", 2) as web:
             web.wait_until_running()
             for killed in batch.wait_for_kills(2):
-                assert "reclaimed for web (owns 2" in killed.message
+                assert "reclaimed for role 'web', which owns 2 slots" in killed.message
             assert len(running(cluster, batch)) == 2
     assert plan(cluster, "rollback", "1", "--if-version", "2") == "applied as version 3\n"
 

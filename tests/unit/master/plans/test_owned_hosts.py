@@ -149,7 +149,7 @@ def test_owner_reclaims_its_host_and_spares_younger_tasks_on_other_hosts(units, 
     assert web.hosts() == {"node1": 3}
     # Inferred demand is reclaimed in steps, until the framework declines one.
     assert (len(old.killed), young.notices) == (3 if stated else 4, [])
-    assert old.notices[0][2].startswith("reclaimed for web (owns this host, ")
+    assert old.notices[0][2].startswith("reclaimed for role 'web', which owns this host and ")
 
 
 @pytest.mark.parametrize("units", ["", RESOURCES])

@@ -30,7 +30,7 @@ def test_owner_gets_lent_slots_back_after_the_reclaim_delay_and_grace_period():
     for (at_s, _, reason), killed in zip(borrower.notices, borrower.killed, strict=True):
         assert 15 <= at_s <= 16.1
         assert killed.ended_s == pytest.approx(at_s + 12, abs=0.1)
-        assert reason.startswith("reclaimed for owner (owns 8")
+        assert reason.startswith("reclaimed for role 'owner', which owns 8 slots and uses ")
 
 
 def test_plan_with_order_reclaim_first_skips_the_reclaim_delay():

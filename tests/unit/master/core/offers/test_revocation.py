@@ -34,8 +34,9 @@ def test_inverse_offer_names_resources_deadline_tasks_and_reason(scene):
     assert [item.value for item in offer.revocation.task_ids] == ["t1", "t2"]
     assert offer.revocation.reason == "for a test"
     assert scene.kills() == []
-    assert "it is asked to release cpus:2" in scene.explained()
-    assert "t1, t2 will be killed in" in scene.explained()
+    assert "unless it frees 2 CPUs" in scene.explained()
+    assert "tasks t1, t2 on " in scene.explained()
+    assert " will be preempted in " in scene.explained()
 
 
 def test_inverse_offer_to_a_multi_role_framework_names_the_role():
