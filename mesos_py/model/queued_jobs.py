@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+# An attribute constraint that no agent meets, for a job whose placement rules exclude every agent.
+NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 class QueuedJob(NamedTuple):

@@ -115,7 +115,9 @@ def _explain_misfits(c: Cluster, listed: Sequence[Work], now: Now) -> None:
     """Add details where the allocator gives no reason, as for a task that no agent can hold."""
     unexplained = [(w, w.queued.need) for w in listed if w.queued and not w.queued.reason]
     for work, need in unexplained[: explain.MAX_REASONS]:
-        if (framework := c.frameworks.get(work.framework_id)) is not None:
+        # Only the job scheduler knows why a job is tied to some agents, as by a volume.
+        is_explained = work.detail and (need.agent_id or need.where)
+        if not is_explained and (framework := c.frameworks.get(work.framework_id)) is not None:
             work.detail = next(iter(need_findings.unmet(c, framework, need, now)), work.detail)
 
 

@@ -19,11 +19,12 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.allocation import AgentRow, Need, Window
 from mesos_py.base.clock import Now
+from mesos_py.model.queued_jobs import NO_AGENT
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
-from mesos_py.resources.wording import in_words
+from mesos_py.resources.wording import in_words, scalars_in_words
 
 _GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
 _UNITS: Final = {"mem": "MB of memory", "disk": "MB of disk"}
@@ -54,6 +55,8 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     """Explain why the tasks of `need` do not fit on the cluster, or return [] if they fit."""
     wanted = need.resources
     what = f"{need.name!r} needs" if need.name else "it needs"
+    if tuple(NO_AGENT.items()) == need.where.attributes:
+        return [f"{what} an agent, and none of the agents matches; `mesos-py job status` says why"]
     agents = [
         AgentRow(
             agent.agent_id,
@@ -92,8 +95,8 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     allowed = [agent for agent in large if agent.active and not codes[agent.agent_id]]
     closed = _closed([a for a in large if not a.active or codes[a.agent_id]], codes, reservations)
     if not allowed or _awaits_inactive_agents(contender, need, large, codes):
-        which = "the agents that could run it are" if allowed else "every agent with that much is"
-        return [f"{what} {in_words(wanted)}, and {which} closed to it: {closed}"]
+        which = "the agents that could run it are closed to it"
+        return [f"{what} {in_words(wanted)}, and {which}: {closed}"]
     note = f"; closed to it: {closed}" if closed else ""
     note += _withheld(c, matching, wanted)
     if (room := _room(need, allowed, totals)) < _together(need):
@@ -241,12 +244,11 @@ def _too_large(wanted: Resources, totals: list[Resources]) -> str:
 
 
 def _not_free(wanted: Resources, free: list[Resources]) -> str:
-    """Describe resources that are in use, as in `4 cpus, at most 1.5 are free on one agent`."""
-    parts: list[str] = []
-    for name, milli in wanted.scalars.items():
-        maximum = max(amount.scalars.get(name, 0) for amount in free)
-        if maximum < milli:
-            parts.append(
-                f"{_amount(name, milli)}, at most {milli_text(maximum)} are free on one agent"
-            )
-    return "; ".join(parts) or f"{in_words(wanted)}: not free together on one agent now"
+    """Describe resources in use, as in `4 CPUs, and each agent has at most 1 CPU free`."""
+    most = {name: max(each.scalars.get(name, 0) for each in free) for name in wanted.scalars}
+    short = {name: milli for name, milli in wanted.scalars.items() if most[name] < milli}
+    if not short:
+        return f"{in_words(wanted)}: not free together on one agent now"
+    left = scalars_in_words({name: most[name] for name in short})
+    room = f"each agent has at most {left}" if any(most[name] for name in short) else "none is"
+    return f"{scalars_in_words(short)}, and {room} free"

@@ -1,5 +1,6 @@
 """Causes of offer starvation: unresponsive and idle frameworks, and lost wake-ups."""
 
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -289,5 +290,6 @@ def test_explain_distinguishes_busy_resources_from_missing_capacity(cluster, fra
     filled(framework, "cpus:1.5", "holder")
     with Framework(cluster.address, "other") as other:
         other.driver.state_waiting([("waits", Resources.of(cpus=1), 1)])
-        expected = "'waits' needs 1 cpus, at most "
-        cluster.wait_until(lambda: expected in explained(cluster, other))
+        # The other half of a CPU is free only while the first framework has no offer of it.
+        expected = r"'waits' needs 1 CPU, and (none is|each agent has at most 0.5 CPUs) free"
+        cluster.wait_until(lambda: re.search(expected, explained(cluster, other)))

@@ -35,6 +35,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.cell.demand import Running, total_needs
 from mesos_py.constraints import HOSTNAME
 from mesos_py.model.images import has_image
+from mesos_py.model.queued_jobs import NO_AGENT
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
 
 # Each change of needs costs the master an allocation, so changes are coalesced.
@@ -56,9 +57,6 @@ _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
     *("priority", "service", "preemptible", "interactive"),
 )
-# An attribute constraint that no agent meets. A job whose placement rules exclude every agent is
-# reported to the master with this constraint, so that `explain` says that no agent matches.
-_NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 def precedence(job: Job) -> tuple[int, bool, float, int, str]:
@@ -118,7 +116,7 @@ def declare(s: State, framework: Framework) -> None:
             waiting += own
             if not own:
                 size = want.version.spec.task.size
-                reported.append(Need(job.name, size, len(want), attributes=_NO_AGENT))
+                reported.append(Need(job.name, size, len(want), attributes=NO_AGENT))
     if restarting := {job.name for job, _ in framework.vacancies}:
         waiting = [replace(n, surge=n.service and n.name in restarting) for n in waiting]
     waiting += list(_backlog(s, framework, link, waiting))

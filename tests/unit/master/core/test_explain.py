@@ -90,7 +90,7 @@ def test_explain_reports_a_resource_need_blocked_by_cpus_in_use(world):
     framework = world.framework()
     framework.start("t1", text="cpus:2.5;mem:10")
     need(framework, "cpus:4")
-    assert findings(framework)[0] == "it needs 4 cpus, at most 1.5 are free on one agent"
+    assert findings(framework)[0] == "it needs 4 CPUs, and each agent has at most 1.5 CPUs free"
     agent.report("t1", pb.TASK_FINISHED, framework)
     assert "needs" not in findings(framework)[0]
 

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from frameworks.jobs.core.control import rights
+from master.core import explain
 from master.core.queue import work
 from master.core.tasks import extensions
 from mesos_py.errors import Conflict, InvalidValue, NotFound
@@ -58,6 +59,31 @@ def test_listing_has_a_reason_for_a_job_that_is_too_large(world):
     [found] = work.waiting(world.core.cluster, [], world.now())
 
     assert found.queued.reason or "largest agent has 2" in found.detail
+
+
+def test_listing_names_the_drained_agent_that_has_the_volume_of_a_service():
+    world = SubmissionWorld(3)
+    world.deploy(service(volume={"id": "db", "path": "data", "size": "100MB"}))
+    world.drain(host := world.alive()[0].host, 900)
+    world.run_for(30)
+
+    jobs = list(map(QueuedJob._make, world.shell.peek("/queue")["jobs"]))
+    [found] = work.waiting(world.core.cluster, jobs, world.now())
+
+    assert not found.queued.reason
+    assert found.detail.startswith(f"{host.name}: the agent has been drained")
+    assert found.detail.endswith("(the instance's volume is on that agent)")
+
+
+def test_explain_refers_to_the_status_of_a_job_whose_rules_exclude_every_agent(world):
+    world.apply(service(require={"rack": "none"}))
+    world.run_for(10)
+
+    [framework] = world.core.cluster.frameworks.values()
+
+    assert explain.findings(world.core.cluster, framework, world.now())[0] == (
+        "'web' needs an agent, and none of the agents matches; `mesos-py job status` says why"
+    )
 
 
 def test_only_the_master_can_read_the_job_schedulers_queue(world):
