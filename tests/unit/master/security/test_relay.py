@@ -115,6 +115,8 @@ async def test_relay_leads_to_a_named_agent_only_while_the_caller_may_read_metri
     with pytest.raises(Unavailable, match="not connected"):
         access.authorize(scene.cluster, RelayRequest(agent_id="192.0.2.9"), caller)
     deny(scene.guard, Action.GET_ENDPOINTS)
+    with pytest.raises(Forbidden):
+        caller.recheck()
     assert await rig.read_all(client) == b""
     with pytest.raises(Forbidden):
         access.authorize(scene.cluster, request, caller_without(Action.GET_ENDPOINTS))

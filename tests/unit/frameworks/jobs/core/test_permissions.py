@@ -56,6 +56,26 @@ def test_hidden_job_is_unknown_even_to_a_caller_who_may_stop_it(world, action):
         world.request("GET", "/endpoints", job="web")
 
 
+@pytest.mark.parametrize("action", VIEW)
+def test_warning_about_a_second_job_does_not_reveal_a_hidden_job(world, action):
+    nobody = [{"principals": {"type": "ANY"}, "framework_principals": {"type": "NONE"}}]
+    act_without(world, teardown_frameworks=nobody)
+    assert "'ann' also runs" in str(world.apply(service(user="first"), dry_run=True)["warnings"])
+    act_without(world, action, teardown_frameworks=nobody)
+    assert not world.apply(service(user="first"), dry_run=True)["warnings"]
+
+
+@pytest.mark.parametrize("action", VIEW)
+def test_warning_about_a_volume_does_not_reveal_a_hidden_job(world, action):
+    volume = {"id": "data", "path": "data", "size": "100MB"}
+    world.deploy(service("db", user="first", volume=volume))
+    copy = service("copy", user="second", volume="data", role="volumes")
+    act_without(world)
+    assert "job 'db'" in str(world.apply(copy, dry_run=True)["warnings"])
+    act_without(world, action)
+    assert not world.apply(copy, dry_run=True)["warnings"]
+
+
 @pytest.mark.parametrize(
     ("action", "target", "message"),
     [
