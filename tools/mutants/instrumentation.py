@@ -33,6 +33,8 @@ def make_copy(root: Path, copy: Path, modules: list[Module], checks: list[Check]
     This modifies the syntax trees in `modules`.
     """
     copy_tree(root, copy)
+    # Real-process tests find their clients there.
+    (copy / ".cache").symlink_to(root / ".cache")
     shutil.copy(switch.__file__, copy / f"{SWITCH}.py")
     trace = copy / switch.TRACE.name
     trace.touch()
