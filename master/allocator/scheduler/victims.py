@@ -30,6 +30,8 @@ _MAX_LARGE_STARTS: Final = 3
 # If only a limit or guarantee blocks a task, victims on other agents can help too. At most this
 # many other agents are searched.
 _MAX_REMOTE: Final = 32
+# Looking for needless victims takes quadratic time, so it is skipped for more victims than this.
+_MAX_REVIEWED: Final = 32
 
 
 class Price(NamedTuple):
@@ -172,6 +174,8 @@ class Search:
         if starts:
             model.undo(mark)
             best = self._attempt(sites, count, best.first)
+        if best.placed > 1 and 1 < len(best.victims) <= _MAX_REVIEWED:
+            best = self._without_needless(best, mark)
         if not best.placed:
             model.undo(mark)
             return 0, []
@@ -184,8 +188,8 @@ class Search:
         spent = replace(self._budget.spent)
         if self._is_paced(spent, first, is_first=True):
             return _Attempt(0, [], first)
-        for each in first:
-            model.stop(each.unit)
+        if not self._stop_all(first):
+            return _Attempt(0, [], first)
         self._spend(spent, first)
         queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
         causes = [*self._causes, *(each.cause for each in first)]
@@ -219,6 +223,55 @@ class Search:
         if wait.need.gang and (placed < count or not self._claim.may_take(causes)):
             return _Attempt(0, [], first)
         return _Attempt(placed, chosen if placed else [], first)
+
+    def _stop_all(self, victims: Iterable[Choice]) -> bool:
+        """Stop victims in order, and return whether the claimant had the right to each of them.
+
+        A right can depend on an earlier victim, which `victims` may omit.
+        """
+        model, is_permitted = self._model, True
+        for each in victims:
+            pool = model.policy.pool_of(each.unit.first.agent_id)
+            if each.is_new and not self._claim.right(each.unit, pool, self._wait.size):
+                is_permitted = False
+            model.stop(each.unit)
+        return is_permitted
+
+    def _without_needless(self, attempt: _Attempt, mark: int) -> _Attempt:
+        """Spare each victim of the latest attempt that a later victim has made needless."""
+        model, victims, count = self._model, attempt.victims, attempt.placed
+        new = sorted((each for each in victims if each.is_new), key=attrgetter("price"))
+        if not new:
+            return attempt
+        near = {each.agent_id for each in model.bookings[len(model.bookings) - count :]}
+        near.update(task.agent_id for each in victims for task in each.unit.tasks)
+        sites = [site for site in self._sites if site.agent.agent_id in near]
+        for spared in reversed(new):
+            rest = [each for each in victims if each is not spared]
+            model.undo(mark)
+            is_permitted = self._stop_all(rest)
+            if not self._fill(sites, count):
+                continue
+            if is_permitted:
+                victims = rest
+            elif spared.cause is Cause.OWN_WORK and self._wait.need.gang:
+                # The gang's only right comes from a useless kill. See `_wastes_own_work`.
+                return _Attempt(0, [], [])
+        model.undo(mark)
+        if victims is attempt.victims:
+            return self._attempt(self._sites, count, attempt.first)
+        self._stop_all(victims)
+        self._fill(sites, count)
+        return attempt._replace(victims=victims)
+
+    def _fill(self, sites: Iterable[Site], count: int) -> bool:
+        """Place up to `count` tasks without further victims. Return whether all of them fit."""
+        model = self._model
+        for site in sites:
+            while count and not model.obstacle(self._wait, site, coming=True):
+                model.place(self._wait, site, coming=True)
+                count -= 1
+        return not count
 
     def _wastes_own_work(self, attempt: _Attempt, mark: int) -> bool:
         """Return whether the latest attempt needlessly preempted one of the user's own tasks.
