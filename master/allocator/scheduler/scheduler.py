@@ -327,6 +327,7 @@ class Scheduler:
             wait.gpu_agents = _gpu_agents(done.model, wait, placed) if wait.paid else ()
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
+            wait.inherited_s = math.inf
             if verdict.is_kept_out != (wait.kept_out_s == math.inf):
                 wait.kept_out_s = math.inf if verdict.is_kept_out else now_s
                 self.wake_s = min(self.wake_s, now_s + self.interval_s)
@@ -379,11 +380,15 @@ def _share_waiting_time(waits: Iterable[Wait]) -> None:
     request would then preempt the tasks that had just started.
     """
     earliest: dict[tuple[str, str], float] = {}
+    unbroken: dict[tuple[str, str], float] = {}
     entitled = sorted((wait for wait in waits if wait.entitled_s < math.inf), key=_RANK)
     for _, group in groupby(entitled, _RANK):
         equals = list(group)
         for wait in equals:
             wait.entitled_s = min(wait.entitled_s, earliest.get(wait.contender.owner, math.inf))
+            wait.inherited_s = unbroken.get(wait.contender.owner, math.inf)
         for wait in equals:
             owner = wait.contender.owner
             earliest[owner] = min(wait.entitled_s, earliest.get(owner, math.inf))
+            since_s = max(wait.entitled_s, wait.kept_out_s)
+            unbroken[owner] = min(since_s, unbroken.get(owner, math.inf))

@@ -57,6 +57,7 @@ class Wait:
         started_s: When one of the tasks last started.
         entitled_s: Since when the tasks have been blocked despite being within their fair share.
         kept_out_s: Until when a booking kept the tasks from idle resources. Infinite while it does.
+        inherited_s: Since when the user's less important work has waited without such a break.
         paid: The number of waiting tasks for which other tasks were preempted.
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
         preempted_turn: The entry's position in that pass, which breaks ties in `preempted_s`.
@@ -86,6 +87,7 @@ class Wait:
     started_s: float = -math.inf
     entitled_s: float = math.inf
     kept_out_s: float = -math.inf
+    inherited_s: float = math.inf
     paid: int = 0
     preempted_s: float = math.inf
     preempted_turn: int = 0
@@ -152,7 +154,8 @@ class Wait:
         Such a wait counts only if it is very long, because a booking may never end.
         """
         since_s = min(self.entitled_s, now_s)
-        return min(max(since_s, self.kept_out_s) + patience_s, since_s + _MAX_WAITS * patience_s)
+        unbroken_s = min(max(since_s, self.kept_out_s), self.inherited_s)
+        return min(unbroken_s + patience_s, since_s + _MAX_WAITS * patience_s)
 
     def serves(self, task: Tenant) -> bool:
         """Return whether a running task appears to belong to this entry's `Need`."""
