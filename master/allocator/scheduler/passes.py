@@ -198,7 +198,15 @@ class Pass:
         # An exit lowers its user's share for a moment, which could let that user go first forever.
         # So once there is room, the order from before the exit holds, unless past usage counts.
         is_owed = is_below_share(self._policy, wait) and not self._policy.roster.past
-        return not (is_owed and self._placer.fits(wait))
+        return not (is_owed and self._placer.fits(wait)) or self._has_weaker_claim(wait)
+
+    def _has_weaker_claim(self, wait: Wait) -> bool:
+        """Return whether `wait` is owed only part of a task, and other work a whole one."""
+        policy, owner = self._policy, wait.contender.owner
+        if units_within_share(policy, wait):
+            return False
+        others = (w for w in policy.waits if w.together == 1 and w.contender.owner != owner)
+        return any(units_within_share(policy, w) and self._placer.fits(w) for w in others)
 
     def _hand_over(self, holder: Wait) -> bool:
         """Serve the work that precedes a booking. Return whether that work has taken its place.
