@@ -405,6 +405,10 @@ SEEDS = {
     "gang-fills-its-reservation-before-other-agents": 560379,
     "short-work-borrows-what-a-booked-start-can-spare": 560806,
     "preempted-job-takes-over-the-booking-of-its-users-later-job": 500534,
+    "gang-gains-no-right-from-a-needless-kill-of-its-users-work": 904,
+    "victim-is-spared-if-a-later-victim-frees-the-guarantee": 3694,
+    "important-work-inherits-a-wait-that-no-booking-interrupted": 2788,
+    "booking-for-part-of-a-share-yields-to-a-whole-task": 4620,
 }
 
 
