@@ -32,7 +32,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit import transports
 from tests.kit.forkserver import run_command, start_daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
-from tests.kit.waiting import until
+from tests.kit.waiting import MAX_TIMEOUTS, until
 
 T = TypeVar("T")
 
@@ -396,8 +396,10 @@ class Cluster:
         argv = [*self.mesos_py, *args]
         env = {**environment(self.address), **options.pop("env", {})}
         if options:
+            # As long as `until` waits on a busy machine.
+            limit_s = MAX_TIMEOUTS * LIMIT_S
             ended = subprocess.run(
-                argv, cwd=self.directory, env=env, capture_output=True, timeout=LIMIT_S, **options
+                argv, cwd=self.directory, env=env, capture_output=True, timeout=limit_s, **options
             )
         else:
             ended = run_command(argv, self.directory, env, LIMIT_S)

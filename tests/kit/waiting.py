@@ -14,7 +14,7 @@ PERIOD_S: Final = 5.0
 # Busy means running or waiting for a CPU for this part of a period, in all threads together.
 _BUSY_FRACTION: Final = 0.5
 # A process can also be busy without ever finishing.
-_MAX_TIMEOUTS: Final = 4
+MAX_TIMEOUTS: Final = 4
 
 
 class Deadline:
@@ -25,7 +25,7 @@ class Deadline:
 
     def __init__(self, limit_s: float) -> None:
         self._end = time.monotonic() + limit_s
-        self._latest = time.monotonic() + _MAX_TIMEOUTS * limit_s
+        self._latest = time.monotonic() + MAX_TIMEOUTS * limit_s
         self._busy: dict[str, float] | None = None
 
     def expired(self) -> bool:

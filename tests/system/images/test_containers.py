@@ -184,9 +184,9 @@ def test_check_exec_and_sigterm_reach_the_container(host):
     task = host.launch(script, health=health, env={"A": "task"}, kill_grace_s=600)
     host.framework.status(task, TASK_RUNNING)
     until(lambda: host.read(task))
-    ended = host.cluster.cli(
-        "exec", task, "test -e /dev/init && touch /ok; echo $A $PWD; sleep 600 & exit 5"
-    )
+    command = "test -e /dev/init && touch /ok; echo $A $PWD; sleep 600 & exit 5"
+    # Under emulation, runc can need more than the default timeout to start the command.
+    ended = host.cluster.cli("exec", "--timeout=2m", task, command)
     assert (ended.code, ended.out) == (5, b"task /mnt/mesos/sandbox\n"), ended
     host.framework.status(task, TASK_RUNNING, lambda status: status.healthy)
     host.framework.driver.kill_task(task)
