@@ -29,15 +29,15 @@ class Mutation(NamedTuple):
 MUTATIONS: Final = (
     Mutation(
         "the oldest task is killed first",
-        "scheduler/victims.py",
+        "scheduler/prices.py",
         "max(0.0, model.now_s - task.since_s)",
         "1e6 / max(1.0, model.now_s - task.since_s)",
     ),
     Mutation(
         "a gang's cost counts one member",
-        "scheduler/victims.py",
-        "        for task in unit.tasks:\n            ran_s",
-        "        for task in unit.tasks[:1]:\n            ran_s",
+        "scheduler/prices.py",
+        "    for task in unit.tasks:\n        ran_s",
+        "    for task in unit.tasks[:1]:\n        ran_s",
     ),
     Mutation(
         "tasks are killed although time limits free as much",

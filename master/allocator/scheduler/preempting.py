@@ -10,12 +10,13 @@ from master.allocator.scheduler import at_cap
 from master.allocator.scheduler.entitlement import is_below_share
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Pool, Spent
+from master.allocator.scheduler.prices import Choice, total_price
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
-from master.allocator.scheduler.victims import Budget, Choice, Search, total_price
+from master.allocator.scheduler.victims import Budget, Search
 from master.allocator.scheduler.waits import Wait
 from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 from mesos_py.victims import VictimPolicy

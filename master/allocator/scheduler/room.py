@@ -12,8 +12,8 @@ from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.placing import Placer
 from master.allocator.scheduler.policy import Pool
 from master.allocator.scheduler.preempting import Preemptor
+from master.allocator.scheduler.prices import Price, total_price
 from master.allocator.scheduler.verdicts import Verdict
-from master.allocator.scheduler.victims import Price, total_price
 from master.allocator.scheduler.waits import Wait
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from master.allocator.scheduler.calendar import Booking
 from master.allocator.scheduler.model import Site
-from master.allocator.scheduler.victims import Choice
+from master.allocator.scheduler.prices import Choice
 
 
 @dataclass(slots=True)

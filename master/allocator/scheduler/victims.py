@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-import math
 from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -14,12 +13,21 @@ from master.allocator.quantities import Quantities, dominant, subtract
 from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
+from master.allocator.scheduler.prices import (
+    FREE,
+    Choice,
+    Price,
+    costs_of,
+    harm_of,
+    helps,
+    is_reserved_elsewhere,
+    supply_of,
+    total_price,
+)
 from master.allocator.scheduler.rights import Claim
-from master.allocator.scheduler.units import Unit, keeps_minimum, ready_without
+from master.allocator.scheduler.units import Unit
 from master.allocator.scheduler.waits import Wait
-from mesos_py.resources import Resources
-from mesos_py.resources.overlap import overlap
-from mesos_py.victims import Victim, VictimPolicy
+from mesos_py.victims import VictimPolicy
 
 # One scheduling pass may search _MAX_SEARCHES agents for victims. Each task that the search places
 # adds _SEARCHES_PER_TASK to that budget.
@@ -32,39 +40,6 @@ _MAX_LARGE_STARTS: Final = 3
 _MAX_REMOTE: Final = 32
 # Looking for needless victims takes quadratic time, so it is skipped for more victims than this.
 _MAX_REVIEWED: Final = 32
-
-
-class Price(NamedTuple):
-    """The cost of preempting one or more victims. The fields are compared in order.
-
-    Attributes:
-        tier: A coarse ranking: whether the victim needs a new preemption notice, is a last resort
-            or harms a service, and the resource plan's reclaim order.
-        cost: The result of the victim policy.
-        deficit: How far the victim's user would fall below its fair share.
-        work: The work that would be lost: the victim's resources times its age.
-    """
-
-    tier: tuple[int, ...]
-    cost: float
-    deficit: float
-    work: float
-
-
-_FREE: Final = Price((), 0.0, 0.0, 0.0)
-
-
-class Choice(NamedTuple):
-    """A task or gang chosen as a victim. `cause` is None if it will exit in time by itself."""
-
-    unit: Unit
-    cause: Cause | None
-    price: Price
-
-    @property
-    def is_new(self) -> bool:
-        """Whether the victim still has to be sent a preemption notice."""
-        return self.cause is not None and not self.unit.noticed_for
 
 
 class _Attempt(NamedTuple):
@@ -191,7 +166,7 @@ class Search:
         if not self._stop_all(first):
             return _Attempt(0, [], first)
         self._spend(spent, first)
-        queue: _Queue = [(_FREE, number, -1, []) for number in range(len(sites))]
+        queue: _Queue = [(FREE, number, -1, []) for number in range(len(sites))]
         causes = [*self._causes, *(each.cause for each in first)]
         while queue and placed < count:
             _, number, seen, victims = heapq.heappop(queue)
@@ -216,10 +191,10 @@ class Search:
             placed += 1
             self._roomy = None
             self._budget.searches += _SEARCHES_PER_TASK
-            heapq.heappush(queue, (_FREE, number, -1, []))
+            heapq.heappush(queue, (FREE, number, -1, []))
             if any(len(each.unit.tasks) > 1 for each in victims):
                 # Preempting a gang frees resources on other agents too, so reprice all agents.
-                queue = [(_FREE, each, -1, []) for each in range(len(sites))]
+                queue = [(FREE, each, -1, []) for each in range(len(sites))]
         if wait.need.gang and (placed < count or not self._claim.may_take(causes)):
             return _Attempt(0, [], first)
         return _Attempt(placed, chosen if placed else [], first)
@@ -384,7 +359,9 @@ class Search:
         # Cheapest first is not always best, so try other orders too. Several small victims may cost
         # more than one large victim. A large victim chosen first may also take its user down to the
         # fair share, which protects the user's other tasks.
-        supply = {each.unit: self._supply(each.unit, site, lacking) or 1e-9 for each in options}
+        supply = {
+            each.unit: supply_of(self._wait, each.unit, site, lacking) or 1e-9 for each in options
+        }
         orders = (
             sorted(
                 options, key=lambda each: (each.price.tier, each.price.cost / supply[each.unit])
@@ -449,7 +426,7 @@ class Search:
     def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
         """Evaluate a task or gang as a victim. Return None if it is protected or would not help."""
         model, task = self._model, unit.first
-        if unit in self._spared or not self._helps(unit, lacking):
+        if unit in self._spared or not helps(self._wait, unit, lacking):
             return None
         terms = model.policy.terms(site.pool, task.role)
         grace_s = terms.grace_s
@@ -458,8 +435,8 @@ class Search:
         deadline_s = model.now_s + grace_s
         ends_in_time = not unit.noticed_for and all(t.until_s <= deadline_s for t in unit.tasks)
         if unit.is_leaving or ends_in_time:
-            return Choice(unit, None, _FREE)
-        if model.policy.reach.with_windows and self._is_reserved_elsewhere(unit, site):
+            return Choice(unit, None, FREE)
+        if model.policy.reach.with_windows and is_reserved_elsewhere(model, self._wait, unit, site):
             return None
         key = unit, site.pool.name, *lacking
         is_unchanged = model.mark() == self._mark
@@ -470,82 +447,11 @@ class Search:
             self._refused.add(key)
         elif is_unchanged and not unit.noticed_for:
             self._permitted.add(unit)
-        if right is None or (costs := self._costs(unit, site)) is None:
+        if right is None or (costs := costs_of(model, unit, site, self._victim_policy)) is None:
             return None
-        harm = -1 if right.cause is Cause.IDLE else self._harm(unit)
+        harm = -1 if right.cause is Cause.IDLE else harm_of(model, unit)
         tier = (not unit.noticed_for, right.is_last_resort, harm, *terms.order)
         return Choice(unit, right.cause, Price(tier, *costs))
-
-    def _harm(self, unit: Unit) -> int:
-        """Rank the harm to service availability of preempting a task or gang, from 0 to 4.
-
-        Batch work is 0. A service instance is 1 if it is not ready, 2 if the service keeps its
-        minimum without it, 3 if the service falls below its minimum, and 4 if it is the last ready
-        instance.
-        """
-        task, model = unit.first, self._model
-        if not task.unit.service:
-            return 0
-        if not task.ready:
-            return 1
-        instances, stopped = model.units.instances_of(task), (*model.stopped, unit)
-        if keeps_minimum(instances, stopped):
-            return 2
-        return 3 if ready_without(instances, stopped) else 4
-
-    def _is_reserved_elsewhere(self, unit: Unit, site: Site) -> bool:
-        """Return whether `unit` uses an advance reservation that the waiting role does not share.
-
-        The agent `site` is not checked, because the waiting task could not use reserved resources
-        that are freed there anyway.
-        """
-        model, role = self._model, self._wait.contender.role
-        agents = (model.site(task.agent_id).agent for task in unit.tasks)
-        return any(
-            model.rules.has_reservation(unit.first.role, agent)
-            and not model.rules.has_reservation(role, agent)
-            for agent in agents
-            if agent is not site.agent
-        )
-
-    def _helps(self, unit: Unit, lacking: Collection[str]) -> bool:
-        size = self._wait.need.resources
-        if size.ranges or size.sets:
-            return any(overlap(size, task.reusable) for task in unit.tasks)
-        return any(name in task.reusable.scalars for task in unit.tasks for name in lacking)
-
-    def _costs(self, unit: Unit, site: Site) -> tuple[float, float, float] | None:
-        """Return a victim's `cost`, `deficit` and `work`, as defined in `Price`.
-
-        Returns None, which spares the victim, if the victim policy fails.
-        """
-        model, first = self._model, unit.first
-        total = model.policy.view.cluster_total()
-        user = model.path(site.pool, first.framework_id, first.role)[-2]
-        over, cost, work, fraction = dominant(subtract(user.held, user.share), total), 0.0, 0.0, 0.0
-        for task in unit.tasks:
-            ran_s = max(0.0, model.now_s - task.since_s)
-            size = dominant(task.resources.scalars, total)
-            fraction += size
-            try:
-                cost += self._victim_policy(Victim(task, ran_s, size, over))
-            except Exception as error:
-                model.on_failure(task.framework_id, error)
-                return None
-            work += size * ran_s if size else 0.0
-        return None if math.isnan(cost) else (cost, max(0.0, round(fraction - over, 9)), work)
-
-    def _supply(self, unit: Unit, site: Site, lacking: Collection[str]) -> float:
-        """Score a victim by how much of each lacking resource it frees on an agent."""
-        tasks = [task for task in unit.tasks if task.agent_id == site.agent.agent_id]
-        size, wanted = self._wait.size, self._wait.need.resources
-        # Favour a victim that holds a specific port or device that the waiting task requests,
-        # because no other victim can free it.
-        items = Resources({}, wanted.ranges, wanted.sets)
-        is_holder = bool(items) and any(overlap(items, task.reusable) for task in tasks)
-        return is_holder * len(size) + sum(
-            min(1.0, sum(t.reusable.scalars.get(n, 0) for t in tasks) / size[n]) for n in lacking
-        )
 
     def _is_worth_starting_with(self, unit: Unit) -> bool:
         """Return whether `unit` may be preempted first, and could free enough for several tasks."""
@@ -555,8 +461,3 @@ class Search:
             return False
         held, size = unit.first.resources.scalars, self._wait.size
         return len(unit.tasks) > 1 or any(held.get(name, 0) > size[name] for name in size)
-
-
-def total_price(victims: Sequence[Choice]) -> Price:
-    tiers, *amounts = zip(_FREE, *(each.price for each in victims), strict=True)
-    return Price(max(tiers), *map(sum, amounts))
