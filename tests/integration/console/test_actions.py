@@ -96,7 +96,7 @@ def test_console_can_edit_dry_run_apply_and_roll_back_a_resource_plan(connect, t
             assert edited.replace(" ", "") == text.replace('"web"', '"web",owned=1').replace(
                 " ", ""
             )
-            tab.open("reclaims").shows("second", "rebalance")
+            tab.open("reclaims").shows("second", "after a change of plan")
             tab.open("plan?tab=history").shows("a slot for web")
             tab.press("Roll back to version 1")
             tab.confirm("Apply plan")
