@@ -58,8 +58,9 @@ scratch=$(mktemp -d -t mp.XXXX) && chmod 711 "$scratch" || exit 1
 # --- Steps ---------------------------------------------------------------------------------------
 
 # step NAME COMMAND...: run a command, and record its output and its exit status.
+# `tee` outlives an interrupt, so that pytest can still report the failures so far.
 step() {
-    "${@:2}" 2>&1 | tee "$scratch/$1.log"
+    "${@:2}" 2>&1 | tee --ignore-interrupts "$scratch/$1.log"
     local status=${PIPESTATUS[0]}
     echo "$status" >"$scratch/$1.status"
     echo "== $1: exit status $status at $SECONDS s"
