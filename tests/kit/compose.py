@@ -15,7 +15,8 @@ from tests.kit.zookeeper import TLS_CLASSPATH
 DEPLOY: Final = Path(__file__).parents[2] / "deploy"
 ZOOKEEPERS: Final = ("zk1", "zk2", "zk3")
 MASTERS: Final = ("master1", "master2", "master3")
-_LIMIT_S: Final = 240
+# Long enough for `up --build` on a busy machine.
+_LIMIT_S: Final = 600
 # The entry point of the stand-in image for `secure-zk`: as in the official image, ZOO_CFG_EXTRA is
 # added to the settings. "$$" is Compose's escape for "$".
 _TLS_ZOOKEEPER: Final = (
