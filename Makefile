@@ -11,7 +11,7 @@ SOURCES := mesos_py master agent frameworks examples bench tools
 PYTEST_ARGS ?=
 # make test-current TESTS=tests/system/docker, or make test-vm TESTS=tests/vm
 TESTS ?=
-# make release-check PARTS='mutants slurm-*' LIMIT_MINUTES=60
+# make release-check PARTS='mutants slurm-*' LIMIT_MINUTES=120
 PARTS ?=
 LIMIT_MINUTES ?=
 # make test-vm-cluster STAGE=install

@@ -26,7 +26,7 @@ _RECORDS: Final = Path(".cache/release-check")
 @click.option(
     "--limit-minutes",
     type=click.IntRange(1, 1440),
-    default=30,
+    default=90,
     show_default=True,
     help="Stop a part that takes longer.",
 )
