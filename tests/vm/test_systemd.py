@@ -12,7 +12,9 @@ import pytest
 from tests.kit.agent.dockerd import IMAGE, busybox_root
 from tests.kit.waiting import until
 
-LIMIT_S = 180.0
+# `until` waits longer for busy child processes, but these daemons are children of systemd.
+# Under emulation on a busy host, they need minutes to start.
+LIMIT_S = 600.0
 TOP = Path("/sys/fs/cgroup")
 INSTALL = """
 mesos-py security init cluster --host 127.0.0.1
