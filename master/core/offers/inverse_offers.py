@@ -15,6 +15,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, InverseFilter, InverseOffer
 from master.core.tasks.services import awaited_by_drain
 from mesos_py.base.clock import Now
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import maintenance_pb2 as mt
@@ -40,17 +41,17 @@ def send_pending(c: Cluster, now: Now) -> None:
         is_scheduled = agent.unavailability is not None and agent.connected
         if not (is_scheduled or agent.evacuating):
             continue
-        awaited = _awaited(c, agent)
+        notified = _notified_of_drain(c, agent)
         for framework_id, held in sorted(_held(c, agent).items()):
             framework = c.frameworks.get(framework_id)
             if framework is None or framework.link is None:
                 continue
-            if not (is_scheduled or framework_id in awaited):
+            if not (is_scheduled or framework_id in notified):
                 continue
             key = (agent_id, framework_id)
             if key not in asked and not _is_filtered(c, key, framework.link, now):
                 offer = _create(c, framework.link, key, held, now)
-                if framework_id in awaited and agent.drain is not None:
+                if framework_id in notified and agent.drain is not None:
                     offer.drain_deadline_ns = agent.drain.deadline.nanoseconds
                 batches.setdefault(framework_id, []).append(message(c, offer))
     for framework_id, offers in batches.items():
@@ -60,9 +61,13 @@ def send_pending(c: Cluster, now: Now) -> None:
         c.counters["inverse_offers_sent"] += len(offers)
 
 
-def _awaited(c: Cluster, agent: Agent) -> set[str]:
-    """Return the IDs of the frameworks whose tasks an agent's drain is waiting for."""
-    return {task.framework_id for task in awaited_by_drain(c, agent)} if agent.evacuating else set()
+def _notified_of_drain(c: Cluster, agent: Agent) -> set[str]:
+    """Return the IDs of the frameworks that get notice while an agent's drain is waiting."""
+    if not agent.evacuating:
+        return set()
+    # The job scheduler also warns the owners of batch jobs, for which the drain does not wait.
+    with_jobs = {each for each, _ in agent.tasks if JOB_FRAMEWORK_ID.fullmatch(each)}
+    return with_jobs | {task.framework_id for task in awaited_by_drain(c, agent)}
 
 
 def _sweep(c: Cluster) -> None:

@@ -14,7 +14,7 @@ def service_instances(c: Cluster, agent: Agent) -> list[Task]:
 
 
 def awaited_by_drain(c: Cluster, agent: Agent) -> list[Task]:
-    """Return the agent's service instances and shells, which get notice of a drain."""
+    """Return the agent's service instances and shells, for which a drain waits."""
     return [
         task
         for task in _live_tasks(c, agent)

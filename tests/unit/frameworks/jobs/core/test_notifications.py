@@ -178,6 +178,30 @@ def test_drain_is_reported_once_if_it_stops_the_task(deadline_s, fields, expecte
     assert world.happened() == expected
 
 
+@pytest.mark.parametrize("awaited", ["service", "shell", "time limit"])
+def test_batch_job_is_warned_while_a_drain_waits_for_another_users_work(awaited):
+    world = World(1)
+    number = world.submit("long", notify={"on": "preempt"})
+    world.principal = "bob"
+    if awaited == "service":
+        world.deploy(service())
+    elif awaited == "shell":
+        world.submit("forever", terminal=True, interactive=True, rerun=False)
+    else:
+        world.submit("forever", timeout="5m")
+    world.run_for(2)
+    assert len(world.shell.core.state.frameworks) == 2
+    world.principal = "ann"
+    world.drain(host := world.alive()[0].host, 600)
+    world.run_for(60)
+
+    assert world.column(number, "state") == ["running"]
+    assert world.happened() == ["is about to be preempted"]
+    # The notice does not make the drain wait for the batch job.
+    world.until(lambda: world.is_drained(host), within_s=270 if awaited == "time limit" else 570)
+    assert world.happened() == ["is about to be preempted"]
+
+
 def test_idleness_is_shown_while_it_lasts_and_reported_once_per_period(world):
     number = world.submit("long", notify=True)
     world.run_for(5)
