@@ -11,6 +11,7 @@ from master.allocator.scheduler.calendar import Booking
 from mesos_py.allocation import AgentRow
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
+from mesos_py.resources.wording import amount_in_words
 
 _MAX_ROLES = 3
 GPU_SURPLUS = "the free CPUs and memory are kept for the agent's free GPUs"
@@ -27,8 +28,8 @@ def refusal_reason(
             if not cap.role:
                 others = _describe_unmet(headroom, contender.role, name)
                 return f"the free {name} are set aside for the guarantees of other roles{others}"
-            limit = milli_text(headroom.quota.limit(cap.role, name))
-            return f"role {cap.role!r} is limited to {limit} {name}"
+            limit = amount_in_words(name, headroom.quota.limit(cap.role, name))
+            return f"role {cap.role!r} is limited to {limit}"
     match code:
         case "not-admitted":
             return headroom.admission.waiting[contender.framework_id]
@@ -95,7 +96,8 @@ def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: 
 def _limit_reason(headroom: Headroom, role: str, name: str, limited: str, maximum: int) -> str:
     limit, held = headroom.quota.limit(limited, name), headroom.quota.held(limited, name)
     kept = max(limit - held, 0) - maximum
-    text = f"role {limited!r} is limited to {milli_text(limit)} {name} and holds {milli_text(held)}"
+    most = amount_in_words(name, limit)
+    text = f"role {limited!r} is limited to {most} and uses {milli_text(held)}"
     if kept:
         others = _describe_unmet(headroom, role, name, limited)
         text += f", {milli_text(kept)} are set aside for the guarantees of its subroles{others}"
@@ -105,8 +107,8 @@ def _limit_reason(headroom: Headroom, role: str, name: str, limited: str, maximu
 def _quota_reason(headroom: Headroom, role: str, name: str, maximum: int) -> str:
     free, needed = headroom.quota.surplus(name)
     text = (
-        f"{milli_text(free)} {name} are free in the cluster and {milli_text(needed)} "
-        f"are promised by guarantees{_describe_unmet(headroom, role, name)}"
+        f"the cluster has {amount_in_words(name, free)} free, and guarantees promise "
+        f"{milli_text(needed)}{_describe_unmet(headroom, role, name)}"
     )
     return f"{text}; at most {milli_text(maximum)} are left for this role" if maximum else text
 

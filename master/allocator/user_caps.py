@@ -18,7 +18,7 @@ from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import ClusterView, Need, Tenant
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.policy import RolePolicy, ancestors, is_under
-from mesos_py.resources.vector import milli_text
+from mesos_py.resources.wording import amount_in_words
 
 
 def job_cap(policies: Mapping[str, RolePolicy], role: str) -> tuple[str, int] | None:
@@ -79,7 +79,8 @@ class UserCaps:
             if left[name] < count * size[name]:
                 count, why = left[name] // size[name], self._limit_reason(role, name)
                 if (wanted := together * size[name]) > self._policies[role].user_limit[name]:
-                    return 0, f"it can never start: it needs {milli_text(wanted)} {name}, and {why}"
+                    amount = amount_in_words(name, wanted)
+                    return 0, f"it can never start: it needs {amount}, and {why}"
         if cap := job_cap(self._policies, contender.role):
             usage = self._usage(cap[0], contender.user)
             jobs_left = max(0, cap[1] - usage.jobs)
@@ -151,8 +152,8 @@ class UserCaps:
         return next((self._limit_reason(role, n) for n in left if left[n] < amounts.get(n, 0)), "")
 
     def _limit_reason(self, role: str, name: str) -> str:
-        limit = milli_text(self._policies[role].user_limit[name])
-        return f"role {role!r} limits each user to {limit} {name}"
+        limit = amount_in_words(name, self._policies[role].user_limit[name])
+        return f"role {role!r} limits each user to {limit}"
 
     def _usages_of(self, contender: Contender) -> list[_Usage]:
         roles = ancestors(contender.role) if self._policies else ()

@@ -12,6 +12,14 @@ if TYPE_CHECKING:
     from mesos_py.resources.vector import Resources
 
 _UNITS: Final = {"gpus": "GPU", "cpus": "CPU", "mem": "", "disk": " disk"}
+_EXACT_UNITS: Final = {"mem": "MB of memory", "disk": "MB of disk"}
+
+
+def amount_in_words(name: str, milli: int) -> str:
+    """Format an amount in thousandths without rounding, as "1 GPU" or "1000 MB of memory"."""
+    if name in ("cpus", "gpus"):
+        return f"{milli_text(milli)} {_UNITS[name]}" + "s" * (milli != MILLI)
+    return f"{milli_text(milli)} {_EXACT_UNITS.get(name, name)}"
 
 
 def scalars_in_words(scalars: Mapping[str, int]) -> str:
@@ -22,8 +30,7 @@ def scalars_in_words(scalars: Mapping[str, int]) -> str:
         if name in ("mem", "disk"):
             parts.append(format_size(milli * 2**20 // MILLI).replace(".0 ", " ") + _UNITS[name])
         else:
-            unit = _UNITS[name] + "s" * (milli != MILLI) if name in _UNITS else name
-            parts.append(f"{milli_text(milli)} {unit}")
+            parts.append(amount_in_words(name, milli))
     return ", ".join(parts) + " of memory" * (list(scalars) == ["mem"])
 
 

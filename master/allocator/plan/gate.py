@@ -41,7 +41,7 @@ class PlanGate(Gate):
         is_within = all(amounts.get(name, 0) <= max(0, milli) for name, milli in deficit.items())
         if is_within or (rival := self._rival(book, leaf, agent_id, available)) is None:
             return None
-        text = f"consumer {leaf.path} has reached its target, and {rival.path} has not"
+        text = f"consumer {leaf.path} has all that it is entitled to, and {rival.path} has not"
         return Skip("plan", text, agent_id)
 
     def _fills_first(self, book: Book, leaf: Node, resources: Resources) -> Book | None:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import UNPLANNED, Plan
 from master.allocator.plan.tree import Node
-from master.allocator.quantities import Quantities
+from master.allocator.quantities import Quantities, subtract
 from master.allocator.roles import Contender
 from mesos_py.resources.vector import MILLI, milli_text
-from mesos_py.resources.wording import scalars_in_words
+from mesos_py.resources.wording import amount_in_words, scalars_in_words
 
 
 def units_text(plan: Plan, units: Iterable[int]) -> str:
@@ -19,14 +19,6 @@ def units_text(plan: Plan, units: Iterable[int]) -> str:
         return str(next(iter(units)))
     pairs = zip(plan.dimensions, units, strict=True)
     return ";".join(f"{name}:{milli_text(each)}" for name, each in pairs if each) or "0"
-
-
-def amount_text(book: Book, amounts: Quantities) -> str:
-    """Format an amount of a group's resources in the units of its plan."""
-    vector = [amounts.get(name, 0) for name in book.names]
-    if book.in_slots:
-        return milli_text(round(book.shown(vector)["slots"] * MILLI))
-    return units_text(book.tree.plan, vector)
 
 
 def framework_text(contender: Contender) -> str:
@@ -88,7 +80,8 @@ def _consumer(leaf: Node) -> str:
 
 def _in_words(book: Book, amounts: Quantities) -> str:
     if book.in_slots:
-        return _slots(amount_text(book, amounts))
+        vector = [amounts.get(name, 0) for name in book.names]
+        return _slots(milli_text(round(book.shown(vector)["slots"] * MILLI)))
     present = {name: amounts[name] for name in book.names if amounts.get(name)}
     return scalars_in_words(present) or "nothing"
 
@@ -99,8 +92,14 @@ def _slots(count: str) -> str:
 
 def position(book: Book, leaf: Node) -> str:
     """Describe what a leaf holds and should hold."""
-    held, target = book.held(leaf), book.usable_target(leaf)
-    return f"holds {amount_text(book, held)}, target {amount_text(book, target)}"
+    held, target = _in_words(book, book.held(leaf)), _in_words(book, book.usable_target(leaf))
+    return f"uses {held}, and is entitled to {target}"
+
+
+def shortfall(book: Book, leaf: Node) -> str:
+    """Describe how far a leaf is below its target."""
+    lacking = subtract(book.usable_target(leaf), book.held(leaf))
+    return f"it has yet to get {_in_words(book, lacking)}"
 
 
 def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
@@ -120,10 +119,10 @@ def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
     if is_guest and (why := _why_not_lent(book, leaf, dimension, room.held[leaf.index])):
         return f"{_owner(book)} owns the host, and {why}"
     if more:
-        return f"the pools and lenders have only {_amount(book, dimension, more)} more for it"
+        return f"it can share or borrow only another {_amount(book, dimension, more)}"
     borrowed = room.held[leaf.index] - room.column.owned[leaf.index]
     loans = _why_no_loan(book, leaf, dimension, borrowed)
-    return f"the pools are in use, the free units belong to other owners, and {loans}"
+    return f"the shared resources are in use, the free ones belong to other owners, and {loans}"
 
 
 def why_not_more(book: Book, leaf: Node) -> str | None:
@@ -151,7 +150,7 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
         return "it has all of its hosts"
     if why := _why_not_lent(book, leaf, dimension, target.borrow[index]):
         return f"{_owner(book)} owns these hosts, and {why}"
-    pools = f"its part of the pools is {_amount(book, dimension, target.share[index])}"
+    pools = f"it gets {_amount(book, dimension, target.share[index])} of the shared resources"
     for node in (leaf, *leaf.capped):
         if sum(target.share[node.index : node.end]) >= column.share_limit[node.index]:
             limit = _amount(book, dimension, column.share_limit[node.index])
@@ -212,5 +211,5 @@ def _subject(leaf: Node, node: Node) -> str:
 
 def _amount(book: Book, dimension: int, units: int) -> str:
     name = book.names[dimension]
-    amount = milli_text(round(book.in_units(name, units) * MILLI))
-    return _slots(amount) if book.in_slots else f"{amount} {name}"
+    milli = round(book.in_units(name, units) * MILLI)
+    return _slots(milli_text(milli)) if book.in_slots else amount_in_words(name, milli)

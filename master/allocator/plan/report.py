@@ -13,11 +13,11 @@ from master.allocator.plan.demand import State
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
 from master.allocator.plan.tree import Node
-from master.allocator.quantities import subtract
 from master.allocator.roles import Contender
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.reasons import describe, subject
 from master.allocator.scheduler.waits import Wait
+from mesos_py.resources.wording import in_words
 
 # The maximum number of waiting requests that the report explains for one consumer.
 _MAX_NEEDS: Final = 3
@@ -70,8 +70,7 @@ class Report:
         pairs = zip(book.targets, book.rooms, strict=True)
         wants_more = any(target.want[leaf.index] > room.held[leaf.index] for target, room in pairs)
         if book.key(leaf.index)[0] < IDLE_OWNER:
-            lacking = reasons.amount_text(book, subtract(book.usable_target(leaf), book.held(leaf)))
-            yield f"{lacking} below its target"
+            yield reasons.shortfall(book, leaf)
             is_stated = any(one.needs for one in self.state.members_of(leaf))
             if self.state.plan.rules.reclaim_on == "stated" and not is_stated:
                 yield "nothing is reclaimed for it unless a framework declares needs"
@@ -100,7 +99,7 @@ class Report:
                     yield f"{name}, {what}: it can run only {where}"
                 elif why := describe(done, wait):
                     if _is_fragmented(book, done, wait):
-                        why = f"{wait.need.resources} is not free on one agent; {why}"
+                        why = f"no single agent has {in_words(wait.need.resources)} free; {why}"
                     yield f"{name}, {what}: {why}"
 
 

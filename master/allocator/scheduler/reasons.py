@@ -12,8 +12,7 @@ from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
-from mesos_py.resources.vector import milli_text
-from mesos_py.resources.wording import in_words, scalars_in_words
+from mesos_py.resources.wording import amount_in_words, in_words, scalars_in_words
 
 
 def subject(wait: Wait) -> str:
@@ -82,7 +81,7 @@ def _never(done: Pass, wait: Wait) -> str:
     for role in ancestors(wait.contender.role):
         for name, limit in policy.roster.tree[role].policy.limit.items():
             if wait.together * wait.size.get(name, 0) > limit:
-                return f"role {role!r} is limited to {milli_text(limit)} {name} (limit)"
+                return f"role {role!r} is limited to {amount_in_words(name, limit)} (limit)"
     # A pass also skips the work of a framework that wants no offers at the moment.
     return policy.why_never(wait) if wait in policy.impossible else ""
 

@@ -24,10 +24,9 @@ from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.resources.vector import milli_text, total
-from mesos_py.resources.wording import in_words, scalars_in_words
+from mesos_py.resources.wording import amount_in_words, in_words, scalars_in_words
 
 _GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
-_UNITS: Final = {"mem": "MB of memory", "disk": "MB of disk"}
 # Resources by agent ID.
 _Amounts: TypeAlias = Mapping[str, Resources]
 
@@ -220,17 +219,13 @@ def _agents(count: int) -> str:
     return "1 agent" if count == 1 else f"{count} agents"
 
 
-def _amount(name: str, milli: int) -> str:
-    return f"{milli_text(milli)} {_UNITS.get(name, name)}"
-
-
 def _too_large(wanted: Resources, totals: list[Resources]) -> str:
-    """Describe resources that exceed every agent, as in `100 cpus, largest agent has 2`."""
+    """Describe resources that exceed every agent, as in `100 CPUs, largest agent has 2`."""
     parts: list[str] = []
     for name, milli in wanted.scalars.items():
         largest = max(amount.scalars.get(name, 0) for amount in totals)
         if largest < milli:
-            parts.append(f"{_amount(name, milli)}, largest agent has {milli_text(largest)}")
+            parts.append(f"{amount_in_words(name, milli)}, largest agent has {milli_text(largest)}")
     for name in [*wanted.ranges, *wanted.sets]:
         part = Resources(
             ranges={name: wanted.ranges[name]} if name in wanted.ranges else {},

@@ -181,9 +181,9 @@ def test_run_explains_an_oversized_resource_request_while_waiting(cluster):
     assert process.stderr is not None
     line = process.stderr.readline().decode()
     assert line.startswith("mesos-py run: waiting: ")
-    assert "needs 100 cpus, largest agent has 2" in line
+    assert "needs 100 CPUs, largest agent has 2" in line
     explained = cluster.cli("explain", "true").out.decode()
-    assert "needs 100 cpus, largest agent has 2" in explained
+    assert "needs 100 CPUs, largest agent has 2" in explained
     process.send_signal(signal.SIGINT)
     assert process.wait(LIMIT_S) == 130
     process.communicate()

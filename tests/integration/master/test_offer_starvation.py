@@ -261,7 +261,7 @@ def explained(cluster: Cluster, framework: Framework) -> str:
 
 def test_explain_compares_an_oversized_request_with_the_largest_agent(cluster, framework):
     framework.driver.state_waiting([("huge", Resources.of(cpus=100), 1)])
-    expected = "'huge' needs 100 cpus, largest agent has 2"
+    expected = "'huge' needs 100 CPUs, largest agent has 2"
     cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 

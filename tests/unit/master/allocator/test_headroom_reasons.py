@@ -23,7 +23,7 @@ def test_role_limit_explanation_names_the_role_and_its_usage():
     h.agent("a", "cpus:4;mem:100")
     h.cycle()
     h.agent("b", "cpus:4;mem:100")
-    assert explained_reasons(h)[1] == ("limit", "b: role 'top' is limited to 4 cpus and holds 4")
+    assert explained_reasons(h)[1] == ("limit", "b: role 'top' is limited to 4 CPUs and uses 4")
 
 
 def test_explain_names_the_subrole_guarantees_that_exhaust_a_role_limit():
@@ -38,7 +38,7 @@ def test_explain_names_the_subrole_guarantees_that_exhaust_a_role_limit():
     assert explained_reasons(h) == [
         (
             "limit",
-            "a: role 'top' is limited to 4 cpus and holds 0, 4 are set aside for the guarantees of "
+            "a: role 'top' is limited to 4 CPUs and uses 0, 4 are set aside for the guarantees of "
             "its subroles: role 'top/y' lacks 4 of 4",
         )
     ]
@@ -51,8 +51,7 @@ def test_quota_explanation_names_the_role_with_the_unmet_guarantee():
     assert explained_reasons(h) == [
         (
             "quota",
-            "a: 4 cpus are free in the cluster and 8 are promised by guarantees: "
-            "role 'r' lacks 8 of 8",
+            "a: the cluster has 4 CPUs free, and guarantees promise 8: role 'r' lacks 8 of 8",
         )
     ]
 

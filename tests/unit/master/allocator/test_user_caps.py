@@ -140,11 +140,11 @@ def test_work_beyond_the_cap_does_not_reduce_the_shares_of_others(make, cap, cou
     ("cap", "size", "reason"),
     [
         (TWO_JOBS, "cpus:1", "role 'lab' limits each user to 2 running jobs"),
-        (TWO_CPUS, "cpus:1", "role 'lab' limits each user to 2 cpus"),
+        (TWO_CPUS, "cpus:1", "role 'lab' limits each user to 2 CPUs"),
         (
             TWO_CPUS,
             "cpus:3",
-            "it can never start: it needs 3 cpus, and role 'lab' limits each user to 2 cpus",
+            "it can never start: it needs 3 CPUs, and role 'lab' limits each user to 2 CPUs",
         ),
     ],
 )

@@ -159,7 +159,7 @@ def test_explain_hides_a_lender_that_reached_its_lend_limit():
 @pytest.mark.parametrize(
     "text",
     [
-        "consumer ads has reached its target, and {} has not",
+        "consumer ads has all that it is entitled to, and {} has not",
         "the plan puts consumer {}/. before ads",
         "role 'ads' now outranks role '{}' by weight",
         "for framework 'x' ({}), which has less than it needs",

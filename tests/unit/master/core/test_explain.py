@@ -38,10 +38,10 @@ def test_explain_reports_a_resource_need_larger_than_any_agent(world):
     world.agent(resources="cpus:1;mem:200")
     framework = world.framework()
     need(framework, "cpus:100")
-    assert findings(framework)[0] == "it needs 100 cpus, largest agent has 2"
+    assert findings(framework)[0] == "it needs 100 CPUs, largest agent has 2"
     need(framework, "cpus:100;mem:1000;ports:[80-80];racks:{a}", "big")
     assert findings(framework)[0] == (
-        "'big' needs 100 cpus, largest agent has 2; 1000 MB of memory, largest agent has 200; "
+        "'big' needs 100 CPUs, largest agent has 2; 1000 MB of memory, largest agent has 200; "
         "ports:[80-80], no agent has it; racks:{a}, no agent has it"
     )
 

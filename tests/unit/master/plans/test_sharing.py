@@ -266,7 +266,24 @@ def test_plan_consumer_status_reports_fragmented_resources():
     for host in ("n1", "n2"):
         start(cluster, "a", 2, hosts=[host])
     start(cluster, "b", 1, Resources.of(cpus=3, mem=128))
-    assert "cpus:3;mem:128 is not free on one agent" in consumer(cluster, "b").reason
+    assert "no single agent has 3 CPUs, 128 MB free" in consumer(cluster, "b").reason
+
+
+def test_explain_describes_a_plan_consumer_in_plain_words():
+    cluster = cluster_of([FOUR], EQUALS)
+    start(cluster, "a", 4)
+    Placed(cluster, "b", 1, CPU)
+    cluster.run_for(2)
+    c = cluster.core.cluster
+    report = c.allocator.report(c.ledger, cluster.loop.now_s)
+
+    (over,), (under,) = report.of_role("a"), report.of_role("b")
+    assert over == "consumer a in group 'all' uses 4 slots, and is entitled to 3 slots"
+    assert "uses 0 slots, and is entitled to 1 slot: it has yet to get 1 slot" in under
+
+    start(cluster, "a", 4)
+    cluster.run_for(SETTLE_S)
+    assert "it gets 3 slots of the shared resources" in consumer(cluster, "a").reason
 
 
 def test_role_limit_set_outside_the_plan_is_enforced_and_reported():
@@ -274,7 +291,7 @@ def test_role_limit_set_outside_the_plan_is_enforced_and_reported():
     set_policy(cluster, "a", limit={"cpus": 1000})
     assert counts(start(cluster, "a", 4)) == (1,)
     assert plans.effective_policies(cluster.core.cluster)["a"].limit == {"cpus": 1000}
-    assert "role 'a' is limited to 1 cpus" in consumer(cluster, "a").reason
+    assert "role 'a' is limited to 1 CPU" in consumer(cluster, "a").reason
     assert "`mesos-py roles set a --no-limit`" in read_status(cluster).warnings[0]
 
 

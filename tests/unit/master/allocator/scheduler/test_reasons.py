@@ -98,7 +98,7 @@ def test_reason_names_the_limit_of_the_role(size):
     h.framework("f", "r", needs=(need("cpus:1", 2, "r"), need(f"cpus:{size}", 1, "r")))
     h.fill("f", "a0", "cpus:1", 2, role="r")
     text = why(h)
-    assert "role 'r' is limited to 2 cpus" in text
+    assert "role 'r' is limited to 2 CPUs" in text
     assert "(limit)" in text
 
 

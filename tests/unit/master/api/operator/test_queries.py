@@ -58,7 +58,7 @@ async def test_unmet_resource_need_can_be_explained_by_its_name(scene):
     framework.call(type=sched.Call.REQUEST, request=sched.Call.Request(requests=[need]))
     for owner in (None, framework):
         (entry,) = await explained(scene, owner, "big")
-        assert entry.findings[0] == "'big' needs 100 cpus, largest agent has 2"
+        assert entry.findings[0] == "'big' needs 100 CPUs, largest agent has 2"
         assert entry.requests[0].name == "big"
 
 

@@ -148,7 +148,7 @@ def test_role_limit_is_enforced_across_agents_and_commits(world):
     f = SharedFramework(world, role="eng/ci")
     result = f.commit(f.claim("1", a, "cpus:2"), f.claim("2", b, "cpus:2"), f.claim("3", b))
     assert reasons(result) == {"2": "LIMIT"}
-    assert result.rejections[0].message == "role 'eng' is limited to 3 cpus"
+    assert result.rejections[0].message == "role 'eng' is limited to 3 CPUs"
     assert reasons(f.commit(f.claim("4", a))) == {"4": "LIMIT"}
 
 
