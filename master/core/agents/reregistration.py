@@ -420,7 +420,8 @@ def _launched_s(item: pb.Task, now: Now) -> float:
     ran_s = now.wall_s - item.launched_time
     if not item.HasField("launched_time") or math.isnan(ran_s):
         return -math.inf
-    return now.monotonic_s - max(0.0, ran_s)
+    # Unix times are rounded as floats. Allow for that, so that no task becomes younger.
+    return now.monotonic_s - max(0.0, ran_s + 2 * math.ulp(now.wall_s))
 
 
 def _mark_unreported_gone(c: Cluster, agent: Agent, now: Now) -> None:

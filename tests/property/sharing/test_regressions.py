@@ -330,6 +330,7 @@ SEEDS = {
     "booking-under-a-guarantee-lapses": 20329,
     "transaction-does-not-backfill-into-a-reservation": 520031,
     "equal-users-of-a-role-take-turns": 30041,
+    "failover-does-not-make-a-victim-younger": 715465,
     "ready-shell-stays-ahead-of-a-newer-booking": 1020020,
     "search-of-600-agents-slows-down-while-nothing-changes": 1030374,
     "gang-search-spares-a-large-victim": 1522,
