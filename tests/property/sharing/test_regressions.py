@@ -331,6 +331,7 @@ SEEDS = {
     "transaction-does-not-backfill-into-a-reservation": 520031,
     "equal-users-of-a-role-take-turns": 30041,
     "failover-does-not-make-a-victim-younger": 715465,
+    "gpu-job-takes-the-cpus-that-its-owners-service-may-not-use": 1474725,
     "ready-shell-stays-ahead-of-a-newer-booking": 1020020,
     "search-of-600-agents-slows-down-while-nothing-changes": 1030374,
     "gang-search-spares-a-large-victim": 1522,

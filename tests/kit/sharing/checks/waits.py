@@ -362,12 +362,20 @@ class OwnWorkIsOrdered(Check):
                 and other.job.limit_s <= work.job.limit_s
                 and task.host in state.hosts(other)
                 and sizes.fitting(work.size, other.size)
+                and not self._is_kept_for_gpus(task, other)
                 and max(other.waiting_since_s, other.last_launch_s) < state.now_s - 2 * START_S
                 and state.disturbed_s < state.now_s - 2 * START_S
             )
             if is_comparable:
                 # Both may be placed in one cycle, and then the order of the launches is open.
                 self.cluster.after(2, lambda x=other: self._look(x, task))
+
+    def _is_kept_for_gpus(self, task, other):
+        """Return whether a GPU task took a place that free GPUs kept from work without GPUs."""
+        if other.size[2] or not task.work.size[2]:
+            return False
+        free = self.state.free({task})[task.host]
+        return not sizes.fitting(self.state.usable(other, task.host, free, ()), other.size)
 
     def _look(self, other, task):
         is_in_order = other.turn < task.work.turn or other.last_launch_s >= task.started_s
