@@ -189,3 +189,9 @@ def fits(bins, items) -> bool:
         if min(left) >= 0:
             return True
     return False
+
+
+@pytest.mark.xfail(strict=True, reason="a framework that could use two agents gets no offer")
+def test_allocator_skips_no_eligible_framework_with_seed_9618():
+    test = test_random_allocator_runs_respect_policies_and_skip_no_eligible_framework
+    test.hypothesis.inner_test(seed=9618, steps=287, explain=False)

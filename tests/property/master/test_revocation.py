@@ -447,3 +447,9 @@ def test_enabling_revocation_changes_no_allocation_without_declared_resource_nee
         run.go(steps)
         histories.append([[replace(grant) for grant in grants] for grants in run.history])
     assert histories[0] == histories[1]
+
+
+@pytest.mark.xfail(strict=True, reason="the framework for which tasks were revoked gets nothing")
+def test_revoked_resources_reach_their_framework_with_seed_7667():
+    test = test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_for
+    test.hypothesis.inner_test(7667, DrfAllocator, min_offer_share=0, preempt=False, short_share=0)

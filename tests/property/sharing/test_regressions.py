@@ -455,3 +455,10 @@ def test_cpu_work_preempts_no_gpu_task_that_would_restart_at_once(scheduler, gan
 
     assert not result.violation, result.report()
     assert sum("is killed" in text for _, text in result.timeline) == 2, result.report()
+
+
+@pytest.mark.xfail(strict=True, reason="another user takes the room when a task ends 1 s early")
+def test_booking_is_kept_if_a_task_ends_just_before_its_limit():
+    result = run(generate(15613))
+
+    assert not result.violation, result.report()
