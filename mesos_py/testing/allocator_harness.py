@@ -246,6 +246,7 @@ class AllocatorHarness:
         # that cycle's grants.
         self._free_before: dict[str, Resources] = {}
         self._just_granted: set[tuple[str, str, float | None]] = set()
+        self._had_waiting_tasks = False
 
     @property
     def rules(self) -> Rules:
@@ -384,6 +385,7 @@ class AllocatorHarness:
         """Run one allocation cycle, then validate, record and return its grants."""
         self._free_before = {one: self.cluster.free(one) for one in self.agents}
         self._just_granted.clear()
+        self._had_waiting_tasks = self._has_waiting_tasks()
         grants = self.allocator.allocate(self.cluster, self.now_s)
         seen: set[tuple[str, str, str, float | None]] = set()
         for grant in grants:
@@ -518,6 +520,9 @@ class AllocatorHarness:
             rules or self.rules, role, agent, offered, max_task_s, before, lengths
         )
 
+    def _has_waiting_tasks(self) -> bool:
+        return any(self._lacks(*pair) for pair in self.competing())
+
     def _lacks(self, framework_id: str, role: str) -> bool:
         row = self.frameworks.get(framework_id)
         held = self.cluster.held(framework_id, role)
@@ -559,14 +564,16 @@ class AllocatorHarness:
         Resources that are kept on one agent count towards role limits and guarantees, so they can
         also prevent offers on other agents. `left_out` does not account for this effect.
         """
-        if not any(self._lacks(*pair) for pair in self.competing()):
+        is_waiting = self._has_waiting_tasks()
+        # A cycle keeps its bookings to its end, even if its own grants meet every need.
+        if not (is_waiting or self._had_waiting_tasks):
             return False
         skips = self.allocator.explain(framework_id, self.cluster, self.now_s)
         if not skips or any(skip.code == "outranked" for skip in skips):
             # This cycle's grants changed which resources are set aside. The missing offer is
             # acceptable if the allocator has scheduled another cycle.
             return self.allocator.next_wake_s() is not None
-        return any(skip.code in ("held", "limit", "quota") for skip in skips)
+        return is_waiting and any(skip.code in ("held", "limit", "quota") for skip in skips)
 
     def must_wake(self) -> bool:
         """Return whether `max_offer` deferred a grant to the next cycle."""

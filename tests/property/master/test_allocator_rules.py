@@ -4,7 +4,7 @@ import itertools
 import random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from master.allocator.admission import Packing
@@ -28,6 +28,8 @@ ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 300), explain=st.booleans())
+# One cycle meets a need on other agents than those that it booked.
+@example(seed=9618, steps=287, explain=False)
 @settings(max_examples=min(40, settings().max_examples))
 def test_random_allocator_runs_respect_policies_and_skip_no_eligible_framework(
     seed, steps, explain
@@ -189,9 +191,3 @@ def fits(bins, items) -> bool:
         if min(left) >= 0:
             return True
     return False
-
-
-@pytest.mark.xfail(strict=True, reason="a framework that could use two agents gets no offer")
-def test_allocator_skips_no_eligible_framework_with_seed_9618():
-    test = test_random_allocator_runs_respect_policies_and_skip_no_eligible_framework
-    test.hypothesis.inner_test(seed=9618, steps=287, explain=False)
