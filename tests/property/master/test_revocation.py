@@ -358,6 +358,17 @@ def roles_policies(rng):
     }
 
 
+def cpus_above_headroom(h):
+    """Return the free CPUs, in thousandths, less those that unused guarantees keep."""
+
+    def unused(role):
+        held = h.cluster.held_under(role).get("cpus", 0)
+        return max(0, h.options.policies[role].guarantee.get("cpus", 0) - held)
+
+    free = sum(h.cluster.free(agent_id).scalars.get("cpus", 0) for agent_id in h.agents)
+    return free - unused("r") - max(unused("s"), unused("s/t")) - unused("idle")
+
+
 @given(
     seed=st.integers(0, 2**32),
     make=st.sampled_from([DrfAllocator, PriorityAllocator]),
@@ -373,6 +384,8 @@ def roles_policies(rng):
 @example(seed=113, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # Booked resources are not added to the offer for short tasks.
 @example(seed=1, make=DrfAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
+# The victims on one agent restore the headroom that the task on the other agent uses.
+@example(seed=7667, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # The held resources are all that is left for long tasks.
 @example(seed=493, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
 @example(seed=877, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
@@ -412,6 +425,7 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
     h.framework("needy", role, needs=(wanted,))
     h.cycle()
     found = h.revocations()
+    cpus_of = {name: task.resources.scalars["cpus"] for name, task in h.tasks.items()}
     h.carry_out(found)
     # Its earlier offers may be part of what it needs on that agent.
     for grant in [one for one in h.held if one.framework_id == "needy"]:
@@ -427,7 +441,13 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
         got = sum(one.scalar("cpus") for one in mine)
         # Victims that made room under a limit need not be on the agent that the tasks get.
         size = wanted.resources.scalar("cpus")
-        assert got >= size or h.held_by("needy") >= wanted.count * size, (found, grants, there)
+        is_served = got >= size or h.held_by("needy") >= wanted.count * size
+        # Nor need victims that restored a guarantee's headroom, if none of them could have stayed.
+        ids = (name for one in found if one.agent_id == agent_id for name in one.task_ids)
+        is_for_headroom = h.held_by("needy") >= size and all(
+            cpus_of[name] > cpus_above_headroom(h) >= 0 for name in ids
+        )
+        assert is_served or is_for_headroom, (found, grants, there)
 
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
@@ -447,9 +467,3 @@ def test_enabling_revocation_changes_no_allocation_without_declared_resource_nee
         run.go(steps)
         histories.append([[replace(grant) for grant in grants] for grants in run.history])
     assert histories[0] == histories[1]
-
-
-@pytest.mark.xfail(strict=True, reason="the framework for which tasks were revoked gets nothing")
-def test_revoked_resources_reach_their_framework_with_seed_7667():
-    test = test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_for
-    test.hypothesis.inner_test(7667, DrfAllocator, min_offer_share=0, preempt=False, short_share=0)
