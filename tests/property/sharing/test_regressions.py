@@ -332,6 +332,7 @@ SEEDS = {
     "equal-users-of-a-role-take-turns": 30041,
     "failover-does-not-make-a-victim-younger": 715465,
     "gpu-job-takes-the-cpus-that-its-owners-service-may-not-use": 1474725,
+    "small-task-on-an-unusable-agent-does-not-make-a-booking-firm": 15613,
     "ready-shell-stays-ahead-of-a-newer-booking": 1020020,
     "search-of-600-agents-slows-down-while-nothing-changes": 1030374,
     "gang-search-spares-a-large-victim": 1522,
@@ -455,10 +456,3 @@ def test_cpu_work_preempts_no_gpu_task_that_would_restart_at_once(scheduler, gan
 
     assert not result.violation, result.report()
     assert sum("is killed" in text for _, text in result.timeline) == 2, result.report()
-
-
-@pytest.mark.xfail(strict=True, reason="another user takes the room when a task ends 1 s early")
-def test_booking_is_kept_if_a_task_ends_just_before_its_limit():
-    result = run(generate(15613))
-
-    assert not result.violation, result.report()

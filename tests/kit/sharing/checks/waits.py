@@ -51,6 +51,16 @@ def is_smallest_of(state, work, others):
     return not any(0 < size[kind] < work.size[kind] for size in others)
 
 
+def _sizes_in_the_way(state, work):
+    """Return the sizes of all work, except what only runs on agents that `work` cannot use."""
+    hosts = state.hosts(work)
+    return [
+        x.size
+        for x in state.works
+        if x.wanted and (x.waiting_units or any(task.host in hosts for task in x.tasks))
+    ]
+
+
 def _are_ends_binding(state):
     """Return whether the time limits of the running tasks alone determine the next start."""
     return not (state.guarantees or state.limits or state.windows() or state.paused())
@@ -314,7 +324,7 @@ class BookingsAreKept(QuietCheck):
     def on_arrival(self, work):
         for each in self._starts:
             # Among tasks of the smallest size, the user who holds less goes first.
-            sizes_in_use = (x.size for x in self.state.works if x.wanted)
+            sizes_in_use = _sizes_in_the_way(self.state, each)
             is_smallest = each.unit_tasks == 1 and is_smallest_of(self.state, each, sizes_in_use)
             if is_smallest or (each.owner == work.owner and each.turn < work.turn):
                 self._starts = {}
