@@ -199,15 +199,22 @@ class Search:
             return _Attempt(0, [], first)
         return _Attempt(placed, chosen if placed else [], first)
 
-    def _stop_all(self, victims: Iterable[Choice]) -> bool:
+    def _stop_all(self, victims: Iterable[Choice], used: Collection[str] = ()) -> bool:
         """Stop victims in order, and return whether the claimant had the right to each of them.
 
-        A right can depend on an earlier victim, which `victims` may omit.
+        A right can depend on an earlier victim, which `victims` may omit. The right to a gang can
+        also come from any of its agents in `used`, where waiting tasks will run. The claimant may
+        own that agent, and have no claim on the gang's other agents.
         """
-        model, is_permitted = self._model, True
+        model, is_permitted, size = self._model, True, self._wait.size
         for each in victims:
-            pool = model.policy.pool_of(each.unit.first.agent_id)
-            if each.is_new and not self._claim.right(each.unit, pool, self._wait.size):
+            unit = each.unit
+            agent_ids = {
+                unit.first.agent_id,
+                *(t.agent_id for t in unit.tasks if t.agent_id in used),
+            }
+            pools = map(model.policy.pool_of, sorted(agent_ids))
+            if each.is_new and not any(self._claim.right(unit, pool, size) for pool in pools):
                 is_permitted = False
             model.stop(each.unit)
         return is_permitted
@@ -218,15 +225,20 @@ class Search:
         new = sorted((each for each in victims if each.is_new), key=attrgetter("price"))
         if not new:
             return attempt
-        near = {each.agent_id for each in model.bookings[len(model.bookings) - count :]}
-        near.update(task.agent_id for each in victims for task in each.unit.tasks)
+        booked = self._last_booked(count)
+        near = booked.union(task.agent_id for each in victims for task in each.unit.tasks)
         sites = [site for site in self._sites if site.agent.agent_id in near]
+        sites.sort(key=lambda site: site.agent.agent_id not in booked)
         for spared in reversed(new):
             rest = [each for each in victims if each is not spared]
             model.undo(mark)
             is_permitted = self._stop_all(rest)
             if not self._fill(sites, count):
                 continue
+            if not is_permitted:
+                used = self._last_booked(count)
+                model.undo(mark)
+                is_permitted = self._stop_all(rest, used)
             if is_permitted:
                 victims = rest
             elif spared.cause is Cause.OWN_WORK and self._wait.need.gang:
@@ -238,6 +250,11 @@ class Search:
         self._stop_all(victims)
         self._fill(sites, count)
         return attempt._replace(victims=victims)
+
+    def _last_booked(self, count: int) -> set[str]:
+        """Return the agents of the last `count` bookings."""
+        bookings = self._model.bookings
+        return {each.agent_id for each in bookings[len(bookings) - count :]}
 
     def _fill(self, sites: Iterable[Site], count: int) -> bool:
         """Place up to `count` tasks without further victims. Return whether all of them fit."""

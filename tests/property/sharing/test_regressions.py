@@ -18,6 +18,16 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "gang-reclaimed-from-an-owned-host-spares-the-task-beside-it": Scenario(
+        agents=(LARGE, LARGE, LARGE),
+        jobs=(
+            Job("bob", 5, MEDIUM, gang=True),
+            Job("ann", 1),
+            Job("eve", 4, MEDIUM, role="web", start_s=602),
+        ),
+        roles=(Role("a", borrow=True), Role("web", lend=True, hosts=(1,))),
+        plan=Plan(),
+    ),
     "no-loan-delays-a-start-that-time-limits-guarantee": Scenario(
         agents=((4, 16, 0), (4, 16, 0)),
         jobs=(
