@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Hashable, Iterable, Sequence
+from itertools import takewhile
 from operator import attrgetter
 from typing import Final
 
@@ -174,14 +175,7 @@ class Pass:
 
     def _serve_bookings(self) -> None:
         """Serve the work that has booked a later start, in the order of the bookings."""
-        holders = [each for each in self._policy.waits if each.keeps_booking]
-        holders.sort(key=attrgetter("booked_s", "turn"))
-        # Only the last bookings can be given up, so that no task falls behind a later booking.
-        while holders and self._returns_to_order(holders[-1]):
-            holders.pop()
-        # Work that is about to launch on a ready booking stays ahead of newer bookings too.
-        ready = [w for w in self._policy.waits if w.ready_s < math.inf and not w.keeps_booking]
-        for wait in sorted([*ready, *holders], key=lambda each: min(each.ready_s, each.booked_s)):
+        for wait in self._booked_in_order():
             verdict = self.verdicts[wait]
             if verdict.left < wait.count or verdict.obstacle:
                 continue
@@ -191,9 +185,27 @@ class Pass:
             elif not self._hand_over(wait):
                 self._serve(wait, 1, verdict.left, is_firm=True)
 
+    def _booked_in_order(self) -> list[Wait]:
+        """Return the work that keeps a later start, and the work that is about to launch."""
+        holders = [each for each in self._policy.waits if each.keeps_booking]
+        holders.sort(key=attrgetter("booked_s", "turn"))
+        # Only the last bookings can be given up, so that no task falls behind a later booking.
+        while holders and self._returns_to_order(holders[-1]):
+            holders.pop()
+        # Work that is about to launch on a ready booking stays ahead of newer bookings too.
+        ready = [w for w in self._policy.waits if w.ready_s < math.inf and not w.keeps_booking]
+        waits = sorted([*ready, *holders], key=lambda each: min(each.ready_s, each.booked_s))
+        if small := list(takewhile(attrgetter("is_small"), reversed(holders))):
+            # A small task that has given way must not take the room back before it is used.
+            first = waits.index(small[-1])
+            waits[first:] = sorted(waits[first:], key=lambda each: not each.is_about_to_launch)
+        return waits
+
     def _returns_to_order(self, wait: Wait) -> bool:
         """Return whether a booked task is small, and so takes its turn in the ordinary order."""
-        if not (wait.is_small and self._booker.is_smallest_waiting(wait)):
+        if wait.is_about_to_launch or not (
+            wait.is_small and self._booker.is_smallest_waiting(wait)
+        ):
             return False
         # An exit lowers its user's share for a moment, which could let that user go first forever.
         # So once there is room, the order from before the exit holds, unless past usage counts.

@@ -121,6 +121,11 @@ class Wait:
         return (self.need.max_task_s or math.inf) <= MAX_SHORT_LIMIT_S
 
     @property
+    def is_about_to_launch(self) -> bool:
+        """Whether resources are ready for the tasks, and no task has started on them yet."""
+        return self.started_s < self.ready_s < math.inf
+
+    @property
     def keeps_booking(self) -> bool:
         return self.booked_s < math.inf
 
