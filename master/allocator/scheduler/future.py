@@ -225,7 +225,7 @@ class _Search:
         fitting, start_s, next_try = dict(self._fitting_now), math.inf, 0
         total = sum(fitting.values())
         for number, (at_s, _, task, site) in enumerate(releases, start=1):
-            model.release(task, site)
+            model.expire(task, site)
             add(self._freed[site], task.reusable.scalars)
             add(self._rooms[site], task.reusable.scalars)
             count = self._fitting(site, self._rooms[site])

@@ -470,6 +470,13 @@ class Model:
         """Stop counting a task against limits and guarantees, without freeing it on the agent."""
         self._charge((task.framework_id, task.role), site, task.resources.scalars, -1, task.short)
 
+    def expire(self, task: Tenant, site: Site) -> None:
+        """Like `release`, for a later exit. Borrowed CPUs return to their lenders, not to quota."""
+        self.release(task, site)
+        if repaid := min(cpus_of([task]), site.borrowed):
+            self._set(site, "borrowed", site.borrowed - repaid)
+            self._lend(site, -repaid)
+
     def book(self, bookings: Iterable[Booking]) -> None:
         """Record the per-agent bookings for one future start. `undo` does not revert this."""
         for booking in bookings:
