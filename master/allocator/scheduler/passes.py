@@ -295,7 +295,7 @@ class Pass:
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
         if placed < count:
-            placed += self.preemptor.confirm(wait, verdict, count - placed)
+            placed += self.preemptor.confirm(wait, verdict, count - placed, pools)
         if wait.need.gang and placed < count:
             model.undo(mark)
         self._record(wait, model.bookings[first:], is_firm=True)

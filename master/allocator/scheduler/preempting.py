@@ -16,7 +16,7 @@ from master.allocator.scheduler.rights import Claim
 from master.allocator.scheduler.units import CHEAP_S, Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
-from master.allocator.scheduler.victims import Budget, Search
+from master.allocator.scheduler.victims import MAX_REMOTE, Budget, Search
 from master.allocator.scheduler.waits import Wait
 from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 from mesos_py.victims import VictimPolicy
@@ -65,14 +65,14 @@ class Preemptor:
         self._vacancies = vacancies
         self._surveys: dict[tuple[Mask, int], Survey] = {}
 
-    def confirm(self, wait: Wait, verdict: Verdict, count: int) -> int:
+    def confirm(self, wait: Wait, verdict: Verdict, count: int, pools: Sequence[Pool]) -> int:
         """Check that the victims of an earlier pass are still needed and allowed for `wait`.
 
         Returns the number of waiting tasks that fit once the confirmed victims have exited.
         """
         model = self._model
         claim = Claim(model, wait, None, is_round=False)
-        placed = self._search(wait, verdict, claim, list(wait.agents), count)
+        placed = self._search(wait, verdict, claim, list(wait.agents), count, _area(wait, pools))
         if placed < count and not wait.need.same:
             # Work that was confirmed earlier may have moved to these agents, and left its own.
             earlier = dict.fromkeys(b.wait for b in model.bookings if b.agent_id in wait.agents)
@@ -91,12 +91,17 @@ class Preemptor:
         if self.is_round:
             allowed = sum(pool.agents for pool in pools) or model.policy.reach.everywhere
             agent_ids += self._promising(wait, verdict, model.policy.agents_for(wait) & allowed)
+            if _area(wait, pools) is not None and model.rules.has_rules:
+                # Victims outside the gang's rack can free the quota that the gang lacks.
+                agent_ids += self._promising(wait, verdict, model.policy.agents_for(wait))[
+                    :MAX_REMOTE
+                ]
             if agent_ids and verdict.obstacle_at is not None:
                 agent_ids.append(verdict.obstacle_at.agent.agent_id)
         elif not model.policy.is_paused:
             self.wake_s = model.now_s
         claim = Claim(model, wait, verdict, is_round=self.is_round)
-        placed = self._search(wait, verdict, claim, agent_ids, count)
+        placed = self._search(wait, verdict, claim, agent_ids, count, _area(wait, pools))
         verdict.has_searched = placed < count and not pools
         verdict.refusals |= claim.obstacles
         self.wake_s = min(self.wake_s, claim.wake_s)
@@ -149,7 +154,13 @@ class Preemptor:
         return self.settings.victim_policy is None or not self._agents(wait, verdict, mask)
 
     def _search(
-        self, wait: Wait, verdict: Verdict, claim: Claim, agent_ids: list[str], count: int
+        self,
+        wait: Wait,
+        verdict: Verdict,
+        claim: Claim,
+        agent_ids: list[str],
+        count: int,
+        area: Mask | None = None,
     ) -> int:
         model, victim_policy = self._model, self.settings.victim_policy
         if not agent_ids or victim_policy is None or wait.contender.pair in self.settings.exempt:
@@ -161,7 +172,11 @@ class Preemptor:
             sites = [s for s in sites if not s.borrowed or model.reserved_seats(wait, s)]
         search = Search(model, wait, claim, self.budget, victim_policy)
         sites = [s for s in sites if not model.is_declined(wait, s)]
-        placed, victims = search.run(sites, count)
+        remote = []
+        if area is not None:
+            remote = [s for s in sites if not model.policy.reach.has(area, s.agent.agent_id)]
+            sites = [s for s in sites if model.policy.reach.has(area, s.agent.agent_id)]
+        placed, victims = search.run(sites, count, remote)
         verdict.victims += victims
         if self.settings.is_thorough and self.is_round and not placed:
             unit_count = count if wait.need.gang else 1
@@ -256,6 +271,13 @@ class Preemptor:
                 agent_ids, ends_s, roster, lambda a: model.policy.pool_of(a).name
             )
         return self._surveys[mask, size]
+
+
+def _area(wait: Wait, pools: Sequence[Pool]) -> Mask | None:
+    """Return the agents, such as one rack, to which a gang's topology constraint confines it."""
+    if not (pools and wait.need.same) or wait.need.same_is_preferred:
+        return None
+    return sum(pool.agents for pool in pools)
 
 
 def _is_scattered(wait: Wait, sites: Sequence[Site]) -> bool:

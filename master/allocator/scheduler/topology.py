@@ -28,8 +28,10 @@ def within(model: Model, wait: Wait, pools: Sequence[Pool], agents: Mask) -> lis
 def last_value(model: Model, wait: Wait) -> str | None:
     """Return the attribute value shared by a gang's last booked agents, or None."""
     hosts = (model.site(each).agent.host for each in wait.agents if model.has_agent(each))
-    values = {host.value_of(wait.need.same) for host in hosts}
-    return values.pop() if len(values) == 1 else None
+    values = list(dict.fromkeys(host.value_of(wait.need.same) for host in hosts))
+    # `wait.agents` lists the booked agents first. The agents of victims can lie in other areas.
+    is_confined = len(values) == 1 or (values and not wait.need.same_is_preferred)
+    return values[0] if is_confined else None
 
 
 def areas_with_room(model: Model, wait: Wait, seats: Counter[str | None]) -> list[Mask]:

@@ -37,7 +37,7 @@ _SEARCHES_PER_TASK: Final = 4
 _MAX_LARGE_STARTS: Final = 3
 # If only a limit or guarantee blocks a task, victims on other agents can help too. At most this
 # many other agents are searched.
-_MAX_REMOTE: Final = 32
+MAX_REMOTE: Final = 32
 # Looking for needless victims takes quadratic time, so it is skipped for more victims than this.
 _MAX_REVIEWED: Final = 32
 
@@ -103,19 +103,24 @@ class Search:
         # work has the first right to them.
         self._has_left_room = False
         self._sites: Sequence[Site] = ()
+        self._remote: Sequence[Site] = ()
         self._roomy: Site | None = None
 
-    def run(self, sites: Sequence[Site], count: int) -> tuple[int, list[Choice]]:
+    def run(
+        self, sites: Sequence[Site], count: int, remote: Sequence[Site] = ()
+    ) -> tuple[int, list[Choice]]:
         """Make room for up to `count` tasks, or for a whole gang.
 
         The first attempt greedily places each task where its victims are cheapest. Further attempts
         start by stopping large victims, which may make room for several tasks at once. The attempt
         that places the most tasks wins, and the lower price breaks ties.
 
+        Tasks are placed only on `sites`. Victims on the `remote` agents can still free quota.
+
         Returns the number of tasks placed and their victims.
         """
         model, mark = self._model, self._model.mark()
-        self._sites = sites
+        self._sites, self._remote = sites, remote
         best = self._attempt(sites, count, [])
         if self._has_left_room and self._claim.may_take(self._seen):
             # The first attempt skipped resources that exiting tasks are freeing anyway. The waiting
@@ -398,7 +403,8 @@ class Search:
         if not self._model.rules.has_rules or self._roomy not in (None, site):
             return [site]
         self._roomy = site
-        return [site, *islice((s for s in self._sites if s.pool is site.pool), _MAX_REMOTE)]
+        others = (s for s in (*self._sites, *self._remote) if s.pool is site.pool)
+        return [site, *islice(others, MAX_REMOTE)]
 
     def _is_left_to_rules(self, site: Site, options: Sequence[Choice]) -> bool:
         """Return whether a rule, such as quota, would deny the task even after preemption.
