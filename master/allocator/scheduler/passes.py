@@ -408,9 +408,13 @@ class Pass:
         site = verdict.obstacle_at
         verdict.obstacle = "nothing-free"
         if site is not None:
-            # If nothing else blocks the task on this agent, the framework must have declined an
-            # offer there.
-            verdict.obstacle = self.model.obstacle(wait, site) or "filtered"
+            # A rule may allow one member of a gang, but not all of them. If nothing blocks the work
+            # on this agent, the framework must have declined an offer there.
+            model, size = self.model, scaled(wait.size, wait.together)
+            obstacle = model.obstacle(wait, site)
+            if not obstacle and wait.together > 1:
+                obstacle = model.refusal(wait, site, size)
+            verdict.obstacle = obstacle or "filtered"
         self._blocked[wait.kind] = verdict
         verdict.is_kept_out = verdict.is_entitled and self.model.fits_in_bookings(wait)
         if self.preemptor.settings.is_thorough:
