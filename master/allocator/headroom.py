@@ -177,7 +177,9 @@ class Headroom:
         if calendar:
             self.calendar = calendar.copy()
             self.unready = [each for each in self.calendar if each.state is not State.READY]
-            self._charge_bookings(self.calendar, 1)
+            # A booking on a dedicated agent lowers an unmet guarantee, but it may never be used.
+            with self.quota.without_more_surplus():
+                self._charge_bookings(self.calendar, 1)
             for task in (task for booking in self.calendar for task in booking.replaces):
                 self.release(task.agent_id, task)
 

@@ -15,7 +15,8 @@ that the role cannot use.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import NamedTuple, Protocol
 
 from master.allocator.free_totals import SHARED
@@ -179,6 +180,15 @@ class Quota:
         """Count more of a shared resource as free, without changing what any role holds."""
         self._free[name] = self._free.get(name, 0) + milli
         self._caps.clear()
+
+    @contextmanager
+    def without_more_surplus(self) -> Iterator[None]:
+        """Keep the charges that are made in this context from leaving more to other roles."""
+        before = {name: self._free.get(name, 0) - milli for name, milli in self._needed.items()}
+        yield
+        for name, surplus in before.items():
+            if (gain := self._free.get(name, 0) - self._needed[name] - surplus) > 0:
+                self.add_free(name, -gain)
 
     def charge_reserved(self, role: str, owner: str, granted: Mapping[str, int]) -> None:
         """Charge a grant of reserved resources, which already count towards `owner`."""
