@@ -120,6 +120,8 @@ class Explainer:
         )
         # Report against the current headroom, not what remains after the simulated grants.
         headroom = self.headroom()
+        # The framework's own ready bookings do not stand in its way.
+        headroom.discharge(b for b in headroom.calendar if b.is_offerable and b.owner in competing)
         for outcome in cycle.run(all_agents):
             if outcome.winner in competing:
                 return []

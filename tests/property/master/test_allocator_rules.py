@@ -30,6 +30,8 @@ ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 300), explain=st.booleans())
 # One cycle meets a need on other agents than those that it booked.
 @example(seed=9618, steps=287, explain=False)
+# A framework's minimum offer is larger than its booking, and its role is near its limit.
+@example(seed=5060, steps=300, explain=True)
 @settings(max_examples=min(40, settings().max_examples))
 def test_random_allocator_runs_respect_policies_and_skip_no_eligible_framework(
     seed, steps, explain
