@@ -358,17 +358,6 @@ def roles_policies(rng):
     }
 
 
-def cpus_above_headroom(h):
-    """Return the free CPUs, in thousandths, less those that unused guarantees keep."""
-
-    def unused(role):
-        held = h.cluster.held_under(role).get("cpus", 0)
-        return max(0, h.options.policies[role].guarantee.get("cpus", 0) - held)
-
-    free = sum(h.cluster.free(agent_id).scalars.get("cpus", 0) for agent_id in h.agents)
-    return free - unused("r") - max(unused("s"), unused("s/t")) - unused("idle")
-
-
 @given(
     seed=st.integers(0, 2**32),
     make=st.sampled_from([DrfAllocator, PriorityAllocator]),
@@ -386,6 +375,11 @@ def cpus_above_headroom(h):
 @example(seed=1, make=DrfAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
 # The victims on one agent restore the headroom that the task on the other agent uses.
 @example(seed=7667, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
+# The victims make room under a limit for only some of the tasks.
+@example(seed=3501, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
+# A booking on a dedicated agent does not release the headroom of a guarantee.
+@example(seed=639, make=PriorityAllocator, min_offer_share=0.3, preempt=False, short_share=0.25)
+@example(seed=2830, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
 # The held resources are all that is left for long tasks.
 @example(seed=493, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
 @example(seed=877, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
@@ -431,6 +425,8 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
     for grant in [one for one in h.held if one.framework_id == "needy"]:
         h.decline(grant, 0.0)
     grants = h.cycle()
+    offered = (h.agents[one.agent_id] for one in h.held if one.framework_id == "needy")
+    quota_left = min((h.rules.most("cpus", role, agent) for agent in offered), default=0)
     for agent_id in {one.agent_id for one in found}:
         there = [one.resources for one in (*h.held,) if one.agent_id == agent_id]
         mine = [
@@ -439,15 +435,15 @@ def test_revoked_resources_are_offered_to_the_framework_that_they_were_revoked_f
             if one.agent_id == agent_id and one.framework_id == "needy"
         ]
         got = sum(one.scalar("cpus") for one in mine)
-        # Victims that made room under a limit need not be on the agent that the tasks get.
         size = wanted.resources.scalar("cpus")
         is_served = got >= size or h.held_by("needy") >= wanted.count * size
-        # Nor need victims that restored a guarantee's headroom, if none of them could have stayed.
+        # Victims that freed quota need not be on the agent that the tasks get, but each of them
+        # must have been necessary.
         ids = (name for one in found if one.agent_id == agent_id for name in one.task_ids)
-        is_for_headroom = h.held_by("needy") >= size and all(
-            cpus_of[name] > cpus_above_headroom(h) >= 0 for name in ids
+        is_for_quota = h.held_by("needy") >= size and all(
+            cpus_of[name] > quota_left for name in ids
         )
-        assert is_served or is_for_headroom, (found, grants, there)
+        assert is_served or is_for_quota, (found, grants, there)
 
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
