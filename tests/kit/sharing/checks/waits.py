@@ -384,8 +384,11 @@ class OwnWorkIsOrdered(Check):
         """Return whether a GPU task took a place that free GPUs kept from work without GPUs."""
         if other.size[2] or not task.work.size[2]:
             return False
-        free = self.state.free({task})[task.host]
-        return not sizes.fitting(self.state.usable(other, task.host, free, ()), other.size)
+        before, after = (
+            self.state.usable(other, task.host, self.state.free(without)[task.host], ())
+            for without in ({task}, ())
+        )
+        return not sizes.fitting(before, other.size) or not any(sizes.excess(before, after)[:2])
 
     def _look(self, other, task):
         is_in_order = other.turn < task.work.turn or other.last_launch_s >= task.started_s
