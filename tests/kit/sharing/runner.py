@@ -40,6 +40,8 @@ _CHECKS = (
     usage.UsageFollowsShares,
 )
 _STEP_S = 3600
+# A gang's booking may keep agents idle for this long before it lapses.
+_LAPSE_S = 36 * 3600
 
 
 @dataclass
@@ -118,6 +120,8 @@ def _run_finite_jobs(cluster):
     finite = [work for work in state.works if work.job.is_finite]
     times_s = [each for work in state.works for each in work.job.run_s if each < math.inf]
     patience_s = FAIR_SHARE_WAIT_S + 6 * max(times_s, default=0)
+    if any(work.job.gang for work in state.waiting()):
+        patience_s += _LAPSE_S
     left, progress_s = None, state.now_s
     while any(work.wanted for work in finite) and state.now_s < progress_s + patience_s:
         if left != (left := sum(work.wanted for work in finite)):
