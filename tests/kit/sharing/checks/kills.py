@@ -232,7 +232,18 @@ class KillsAreJustified(Check):
         if claimant.owner == victim.owner or not victim.job.preemptible:
             return False
         own = {task for task in gone if task.work.owner != victim.owner}
-        return victims.lead(self.state, claimant, victim, claimant_loses=own) > 0
+        if victims.lead(self.state, claimant, victim, claimant_loses=own) > 0:
+            return True
+        # The victim's owner may be about to replace some of its own tasks with larger ones.
+        swaps = {
+            task: round_.claimants[0]
+            for task, round_ in self._noticed.items()
+            if round_ and round_.claimants
+            if task.work.owner == round_.claimants[0].owner == victim.owner
+        }
+        gains = sizes.total(work.unit_size for work in set(swaps.values()))
+        changes = {"claimant_loses": own, "victim_loses": set(swaps), "victim_gains": gains}
+        return victims.lead(self.state, claimant, victim, **changes) > 0
 
     def _check_victim_keeps_share(self, claimants, unit, gone):
         """Require that the victim's owner falls below its share by less than one unit."""

@@ -33,7 +33,7 @@ def is_too_costly(unit, claimant, now_s):
     return (is_half_done or is_gpu_work) and not is_cheap(unit, now_s)
 
 
-def lead(state, claimant, victim, *, claimant_loses=(), victim_loses=()):
+def lead(state, claimant, victim, *, claimant_loses=(), victim_loses=(), victim_gains=NOTHING):
     """Return by how much the victim's side exceeds the claimant's side with one more unit.
 
     The sides are the nodes at which the two owners' paths diverge. A plan compares its leaves
@@ -50,7 +50,7 @@ def lead(state, claimant, victim, *, claimant_loses=(), victim_loses=()):
         return state.dominant_share(sizes.excess(held, owned)) / weight
 
     mine = usage(claimant, victim, claimant.unit_size, claimant_loses)
-    return round(usage(victim, claimant, NOTHING, victim_loses) - mine, 9)
+    return round(usage(victim, claimant, victim_gains, victim_loses) - mine, 9)
 
 
 def _fraction(state, leaf):
