@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
+from master.allocator.quantities import scaled
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
@@ -12,6 +13,7 @@ from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
 from mesos_py.policy import ancestors
+from mesos_py.resources import Resources
 from mesos_py.resources.wording import amount_in_words, in_words, scalars_in_words
 
 
@@ -116,9 +118,8 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         why = windows.describe(model.in_the_way(wait, site), model.now_s)
         yield f"{site.agent.host.hostname} has room, but {why}"
     elif site is not None and verdict.obstacle != "nothing-free":
-        why = refusal_reason(
-            model.rules, verdict.obstacle, wait.contender, site.agent, wait.need.resources
-        )
+        size = Resources(scaled(wait.size, wait.together))
+        why = refusal_reason(model.rules, verdict.obstacle, wait.contender, site.agent, size)
         yield f"{why} ({verdict.obstacle})"
         if verdict.ahead is not None and verdict.ahead.charged:
             yield _behind(done, wait, verdict.ahead)

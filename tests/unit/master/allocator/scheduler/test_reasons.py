@@ -248,3 +248,18 @@ def test_reason_announces_no_preemption_if_the_cheap_tasks_are_too_few(wanted):
     hog(h, "a0", "cpus:1", 1)
     h.framework("f", needs=(wanted,))
     assert "protected from preemption until it has waited another 12 h" in why(h)
+
+
+def test_gang_that_a_limit_allows_only_in_part_is_told_of_the_limit():
+    h = cluster("cpus:1", policies={"r": RolePolicy(limit={"cpus": 4000})}, victims="off")
+    h.framework("other", "r")
+    h.launch(h.cycle()[0], "cpus:1")
+    h.suppress("other")
+    h.agent("b1", "cpus:2")
+    h.agent("b2", "cpus:2")
+    h.framework("gang", "r", needs=(need("cpus:2", 2, "r", gang=True),))
+    h.cycle()
+
+    [reason] = h.allocator.explain_needs("gang", h.cluster, h.now_s)
+
+    assert "role 'r' is limited to 4 CPUs" in reason
