@@ -52,12 +52,12 @@ def is_smallest_of(state, work, others):
 
 
 def _sizes_in_the_way(state, work):
-    """Return the sizes of all work, except what only runs on agents that `work` cannot use."""
+    """Return the sizes of the declared needs, and of the tasks on agents that `work` can use."""
     hosts = state.hosts(work)
     return [
         x.size
         for x in state.works
-        if x.wanted and (x.waiting_units or any(task.host in hosts for task in x.tasks))
+        if (x.waiting_units and x.declares_needs) or any(task.host in hosts for task in x.tasks)
     ]
 
 
