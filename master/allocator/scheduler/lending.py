@@ -249,7 +249,9 @@ class Lending:
             if is_tight or future.kept.get("cpus"):
                 return False
         others = {name: milli for name, milli in wait.size.items() if name != "cpus"}
-        is_open = not (site.overdrawn or self._is_reserved(site) or model.is_declined(wait, site))
+        # Exiting tasks repay an overdraft, which lowers `site.borrowed`.
+        is_overdrawn = site.overdrawn and site.borrowed
+        is_open = not (is_overdrawn or self._is_reserved(site) or model.is_declined(wait, site))
         return is_open and covers(model.room(wait, site), others)
 
     def _is_reserved(self, site: Site) -> bool:

@@ -350,6 +350,8 @@ SEEDS = {
     "gang-in-one-rack-preempts-elsewhere-for-headroom": 883582,
     "small-job-starts-when-the-booking-of-a-gang-lapses": 1485899,
     "preemptible-work-yields-while-its-user-replaces-own-work": 96498,
+    "short-work-waits-for-victims-to-repay-an-overdraft": 921547,
+    "undeclared-need-does-not-make-a-booking-firm": 421497,
     "ready-shell-stays-ahead-of-a-newer-booking": 1020020,
     "search-of-600-agents-slows-down-while-nothing-changes": 1030374,
     "gang-search-spares-a-large-victim": 1522,
