@@ -324,7 +324,9 @@ def schedule(seed: int, roster: Roster, length_s: float) -> list[Step]:
     while at_s < length_s:
         name = rng.choice(possible)
         fault, hosts = FAULTS[name], rng.choice(kinds[name])
-        step = Step(round(at_s, 1), round(at_s + rng.uniform(*fault.lasts_s), 1), name, hosts)
+        begin_s, end_s = round(at_s, 1), at_s + rng.uniform(*fault.lasts_s)
+        # `perform` handles ends before beginnings, so a fault without length would never end.
+        step = Step(begin_s, round(max(end_s, begin_s + 0.1), 1), name, hosts)
         if not fault.occupies or busy.get(hosts, 0.0) < step.at_s:
             steps.append(step)
             if fault.occupies:

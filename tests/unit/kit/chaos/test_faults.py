@@ -22,7 +22,7 @@ def test_every_fault_is_scheduled_and_only_on_valid_targets():
     assert {step.fault for step in steps} == set(FAULTS)
     for step in steps:
         assert step.hosts in FAULTS[step.fault].targets(ROSTER)
-        assert 0 < step.at_s < step.until_s or step.fault == "restart"
+        assert 0 < step.at_s < step.until_s
 
 
 def test_injected_outages_of_the_same_daemon_do_not_overlap():
