@@ -6,6 +6,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -37,6 +38,8 @@ log = logs.get("spark")
 
 _PREFIX: Final = "mesos-py-spark-"
 _STOP_S: Final = 15.0
+# An agent reports an out-of-memory kill only after a few seconds, by when the driver may be gone.
+_REPORT_S: Final = 5.0
 
 
 class _Warnings:
@@ -49,6 +52,13 @@ class _Warnings:
         if text.startswith(OUT_OF_MEMORY):
             self._memory_kill = text
         click.echo(f"mesos-py: {text}", err=True)
+
+    def await_cause(self, code: int, receive: Callable[[], None] = lambda: None) -> None:
+        """Wait briefly for an out-of-memory warning if the application failed without one."""
+        deadline_s = time.monotonic() + _REPORT_S
+        while code == 1 and not self._memory_kill and time.monotonic() < deadline_s:
+            time.sleep(0.1)
+            receive()
 
     def conclude(self, code: int) -> None:
         """Repeat the last out-of-memory warning on failure, because stack traces may hide it."""
@@ -93,7 +103,9 @@ def run_alone(
             # A late failure of the cluster does not matter to a finished application.
             with contextlib.suppress(MesosPyError):
                 cluster.step()
-            if code == 0 and not cluster.was_used:
+            if cluster.was_used:
+                warnings.await_cause(code)
+            elif code == 0:
                 log.warning("the application did not use the cluster; does it set its own master?")
     warnings.conclude(code)
     return code
@@ -134,6 +146,7 @@ def run_shared(
 
         code = _run_driver(spark, merged, arguments, directory, step)
         relay()
+        warnings.await_cause(code, relay)
     warnings.conclude(code)
     return code
 
