@@ -21,11 +21,13 @@ from pyroute2 import IPRoute
 
 from agent.isolation.network import namespaces
 from tests.kit.networks import set_up
+from tests.kit.waiting import until
 
 T = TypeVar("T")
 
 _NETWORK: Final = "192.0.2"
 _BRIDGE: Final = "switch"
+_BR_STATE_FORWARDING: Final = 3
 
 
 @dataclass(frozen=True)
@@ -65,6 +67,8 @@ class Network:
         self.hosts[name] = host
         namespaces.inside(self.switch, lambda: _plug_in(host))
         host.inside(lambda: _switch_on(host))
+        # The kernel enables the port asynchronously, and a lost ARP request costs a second.
+        until(lambda: self.on_switch(lambda: _is_forwarding(host.port)))
         return host
 
     def on_switch(self, work: Callable[[], T]) -> T:
@@ -89,6 +93,13 @@ def _switch_on(host: Host) -> None:
     with IPRoute() as route:
         route.link("set", index=index_of(route, "lo"), state="up")
     set_up("eth0", host.address)
+
+
+def _is_forwarding(port: str) -> bool:
+    with IPRoute() as route:
+        (link,) = route.link("get", ifname=port)
+    state = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_DATA", "IFLA_BRPORT_STATE")
+    return bool(state == _BR_STATE_FORWARDING)
 
 
 def index_of(route: Any, device: str) -> int:
