@@ -11,6 +11,7 @@ import socket
 
 import grpc.aio
 
+from agent import security
 from agent.advertised import Listening, warn_if_unreachable
 from agent.api.metrics import PREFIX
 from agent.checkpoint import cleanup, heartbeat
@@ -24,7 +25,7 @@ from mesos_py.base import gc_tuning
 from mesos_py.base.clock import SystemClock
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources.gpus import MODEL_ATTRIBUTE
-from mesos_py.security.grpc_calls import LoginFirst
+from mesos_py.security.grpc_calls import LoginFirst, bind_guarded
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.transport import rpc
@@ -58,6 +59,7 @@ class AgentDaemon:
         attributes = parse_attributes(flags.attributes)
         domain = parse_domain(flags.domain) if flags.domain is not None else None
         settings.check_flags(flags)
+        security.exposure_of(flags).check(flags.ip)
         async with contextlib.AsyncExitStack() as stack:
             base = await foundation.acquire(stack, flags, self._metrics, shutdown)
             if base is None:
@@ -131,7 +133,7 @@ def _bind_grpc(
     health = Health(agent_pb2.DESCRIPTOR.services_by_name["AgentFiles"])
     health.add_to(server, base.guard)
     stack.push_async_callback(health.stop)
-    return server, rpc.bind(server, base.flags.ip, base.flags.port, base.guard.tls)
+    return server, bind_guarded(server, base.flags.ip, base.flags.port, base.guard)
 
 
 async def serve(flags: AgentFlags) -> None:

@@ -23,6 +23,7 @@ from mesos_py.config import mesos_compat
 from mesos_py.resources import agent_flag
 from mesos_py.resources.names import spelling_warnings
 from mesos_py.resources.reservation_keys import plain_name
+from mesos_py.security.exposure import export_insecure
 from mesos_py.telemetry import logs
 
 _IMAGES: Final = "--image-providers"
@@ -67,6 +68,7 @@ def command(**options: Any) -> None:
     # A stricter umask would keep tasks that run as other users from reaching their sandboxes.
     # Private files get explicit modes.
     os.umask(0o022)
+    export_insecure(flags)
     asyncio.run(serve(flags))
 
 

@@ -12,7 +12,7 @@ from mesos_py.config.flags import flag
 from mesos_py.config.types import json_or_path
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import basic_header
-from mesos_py.security.exposure import exposure_warning
+from mesos_py.security.exposure import Exposure
 from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_flag
 from mesos_py.security.guard import Guard, Realm, operator_realms
 from mesos_py.security.identity import Identity, parse_credential
@@ -94,10 +94,27 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         return flags
 
 
+def exposure_of(flags: AgentSecurityFlags) -> Exposure:
+    """Return what the settings leave unprotected."""
+    realms = operator_realms(flags)
+    risks = {
+        "run commands in any task": Realm.OPERATOR in realms,
+        "read all sandboxes": Realm.READ in realms,
+        "impersonate executors": flags.authenticate_http_executors,
+    }
+    return Exposure(flags, tuple(text for text, is_safe in risks.items() if not is_safe))
+
+
 def make_guard(flags: AgentSecurityFlags) -> Guard:
     """Load the security settings. Raises InvalidValue."""
-    realms = operator_realms(flags)
-    return Guard(flags, realms, flags.http_credentials, "mesos-agent", "--http-credentials")
+    return Guard(
+        flags,
+        operator_realms(flags),
+        flags.http_credentials,
+        "mesos-agent",
+        "--http-credentials",
+        owner_only=exposure_of(flags).is_owner_only,
+    )
 
 
 def master_http_addresses(flags: AgentSecurityFlags, known: KnownMasters) -> list[Address]:
@@ -165,10 +182,5 @@ def warnings_of(flags: AgentSecurityFlags, ip: str, *, switch_user: bool) -> lis
             "with --no-switch-user, every task can read the agent's keys and all other tasks' "
             "sandboxes and secrets"
         )
-    risks = {
-        "run commands in any task": Realm.OPERATOR in realms,
-        "read all sandboxes": Realm.READ in realms,
-        "impersonate executors": flags.authenticate_http_executors,
-    }
-    warning = exposure_warning(ip, flags, [text for text, is_safe in risks.items() if not is_safe])
+    warning = exposure_of(flags).warning(ip)
     return found if warning is None else [*found, warning]

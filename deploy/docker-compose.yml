@@ -5,8 +5,11 @@
 #   docker-compose run --rm client run -n 3 hostname
 #   docker-compose down                         # add --volumes to delete all state
 #
-# The profile `secure` is a separate cluster with TLS, authentication and ACLs. Name its agents, or
-# Compose starts both clusters:
+# Its daemons run with --insecure: every account on the machine can reach the containers' addresses,
+# and can then run commands as root in the agents' containers.
+#
+# The profile `secure` is a separate cluster that uses --security-dir, for TLS, authentication and
+# ACLs. Name its agents, or Compose starts both clusters:
 #
 #   docker-compose --profile secure up -d --build secure-agent1 secure-agent2
 #   docker-compose --profile secure run --rm secure-client agents
@@ -43,6 +46,7 @@ x-master: &master
   stop_grace_period: 20s
   environment:
     MESOS_PY_MASTER_ZK: zk://zk1,zk2,zk3/mesos
+    MESOS_PY_MASTER_INSECURE: "true"
   # Masters also wait for ZooKeeper themselves; use `--no-deps` to start one while a server is down.
   depends_on:
     image: {condition: service_completed_successfully}
@@ -145,6 +149,7 @@ services:
     stop_grace_period: 30s
     environment:
       MESOS_PY_AGENT_MASTER: zk://zk1:2181,zk2:2181,zk3:2181/mesos
+      MESOS_PY_AGENT_INSECURE: "true"
       # By default, every agent would offer the whole machine.
       MESOS_PY_AGENT_RESOURCES: ${AGENT_RESOURCES:-cpus:2;mem:2048;disk:10240}
       # Tasks cannot outlive the agent's container, so stop them gracefully on exit.

@@ -45,7 +45,7 @@ from master.registry.restoring import SettledStorage
 from master.registry.sqlite import SqliteStorage
 from master.relay.flags import stream_limit
 from master.relay.service import RelayService
-from master.security import console_tls, make_guard
+from master.security import console_tls, exposure_of, make_guard
 from master.term import ALLOCATORS, Term, TermContext, make_allocator
 from master.uploads import pins
 from master.uploads.copying import Copier
@@ -220,6 +220,7 @@ class MasterDaemon:
             if ipaddress.ip_address(self._advertised_ip()).is_unspecified:
                 reason = "cannot be advertised to peers; set --advertise-ip"
                 raise InvalidValue("--ip", flags.ip, reason)
+        exposure_of(flags).check(flags.ip)
         parse_networks(flags.v0_callback_networks)
         check_backup_flags(flags)
         count_front_ends(flags, flags.front)

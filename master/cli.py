@@ -21,6 +21,7 @@ from mesos_py.config import mesos_compat
 from mesos_py.election.zookeeper.security import exposure_warnings
 from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.resources.names import spelling_warnings
+from mesos_py.security.exposure import export_insecure
 from mesos_py.security.reloading import is_world_readable
 from mesos_py.telemetry import logs
 
@@ -49,6 +50,7 @@ def command(**options: Any) -> None:
         log.info("running as pure Python", reason=problem)
     else:
         log.info("running compiled")
+    export_insecure(flags)
     asyncio.run(serve(flags))
 
 

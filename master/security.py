@@ -9,7 +9,7 @@ from mesos_py.config import flags as config
 from mesos_py.config.flags import flag
 from mesos_py.config.types import json_or_path
 from mesos_py.errors import InvalidValue
-from mesos_py.security.exposure import exposure_warning
+from mesos_py.security.exposure import Exposure
 from mesos_py.security.flags import GROUP, DaemonSecurityFlags, authentication_flag
 from mesos_py.security.guard import REALM_FLAGS, Guard, Realm, operator_realms
 from mesos_py.security.tls.contexts import KEY_FIELD, TlsFiles
@@ -108,9 +108,22 @@ def realms_of(flags: MasterSecurityFlags) -> set[Realm]:
     return operator_realms(flags) | {realm for realm, is_on in switches.items() if is_on}
 
 
+def exposure_of(flags: MasterSecurityFlags) -> Exposure:
+    """Return what the settings leave unprotected."""
+    realms = realms_of(flags)
+    risks = {
+        "run commands as any user on every agent": {Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS},
+        "join as an agent": {Realm.AGENTS},
+        "kill tasks": {Realm.WRITE},
+        "read the cluster's state": {Realm.READ},
+    }
+    return Exposure(flags, tuple(text for text, needs in risks.items() if needs - realms))
+
+
 def make_guard(flags: MasterSecurityFlags) -> Guard:
     """Load the security settings. Raises InvalidValue."""
-    return Guard(flags, realms_of(flags), flags.credentials, "mesos-master")
+    owner_only = exposure_of(flags).is_owner_only
+    return Guard(flags, realms_of(flags), flags.credentials, "mesos-master", owner_only=owner_only)
 
 
 def console_tls(flags: MasterSecurityFlags, guard: Guard) -> ServerTls | None:
@@ -154,11 +167,5 @@ def warnings_of(flags: MasterSecurityFlags, ip: str) -> list[str]:
         found.append("--issuer-aliases is unused without --issuer-file")
     if flags.reset_policy:
         found.append("--reset-policy can undo revocations at every start; remove it afterwards")
-    risks = {
-        "run commands as any user on every agent": {Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS},
-        "join as an agent": {Realm.AGENTS},
-        "kill tasks": {Realm.WRITE},
-        "read the cluster's state": {Realm.READ},
-    }
-    warning = exposure_warning(ip, flags, [text for text, needs in risks.items() if needs - realms])
+    warning = exposure_of(flags).warning(ip)
     return found if warning is None else [*found, warning]

@@ -111,6 +111,7 @@ class MasterLink:
         *,
         policy: PolicyKeeper | None = None,
         services: Services | None = None,
+        loopback_only: bool = False,
     ) -> None:
         self._services = services
         self._policy = policy or PolicyKeeper(Guard())
@@ -121,7 +122,7 @@ class MasterLink:
         self._access_token = access_token
         self._identity = identity or Identity()
         self._detector = detector
-        self._channels = MasterChannels(detector, self._identity)
+        self._channels = MasterChannels(detector, self._identity, loopback_only=loopback_only)
         self._events = events
         self._backoff = backoff
         self._timeouts = timeouts

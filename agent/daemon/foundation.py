@@ -105,7 +105,7 @@ async def acquire(
         service = LoginService(flags.login_socket, policy, addresses)
         stack.callback(asyncio.create_task(service.run()).cancel)
     signer = None
-    if flags.authenticate_http_executors or flags.jwt_secret_key is not None:
+    if flags.authenticate_http_executors or guard.is_owner_only or flags.jwt_secret_key is not None:
         # `load_key` may create the key file, so it must run after the work directory is locked.
         signer = ExecutorSigner(load_key(flags.jwt_secret_key, work_dir))
     return Foundation(
@@ -129,11 +129,14 @@ async def acquire(
 
 def _logins(flags: AgentFlags, guard: Guard, signer: ExecutorSigner | None) -> Logins:
     """Set up executor authentication, and generate the token for the master's calls."""
+    # Executors may run as other accounts, so an agent for one account identifies them either way.
+    by_default = guard.is_owner_only and not flags.authenticate_http_executors
     executors = ExecutorAuth(
         guard,
         signer,
-        required=bool(flags.authenticate_http_executors),
-        allow_tokenless=flags.allow_tokenless_executors,
+        required=by_default or bool(flags.authenticate_http_executors),
+        allow_tokenless=by_default or flags.allow_tokenless_executors,
+        trust_owner=by_default,
     )
     # Without a token, ACLs would treat the master as anonymous.
     is_restricted = Realm.OPERATOR in guard.realms or flags.acls is not None

@@ -30,7 +30,7 @@ class Site:
     def __init__(self, running: Processes) -> None:
         self.running, self._network = running, running.enter(Network())
         self.head = self._network.host("master")
-        flags = "--ip", self.head.address, "--http-port", str(_HTTP_PORT)
+        flags = "--insecure", "--ip", self.head.address, "--http-port", str(_HTTP_PORT)
         self.master, address = running.daemon("master", *flags, prefix=enter(self.head))
         self.address = f"{self.head.address}:{address.partition(':')[2]}"
         self.agents: dict[Host, subprocess.Popen[bytes]] = {}
@@ -41,7 +41,7 @@ class Site:
         subprocess.run([*enter(host), *route], check=True)
         host.inside(lambda: Path("/proc/sys/net/ipv4/ip_forward").write_text("1"))
         own = "--ip", host.address, "--hostname", host.address, "--master", self.address
-        more = "--resources", "cpus:8;mem:4096", "--tasks-on-exit", "end"
+        more = "--insecure", "--resources", "cpus:8;mem:4096", "--tasks-on-exit", "end"
         self.agents[host] = self.running.daemon(host.name, *own, *more, *flags, prefix=enter(host))[
             0
         ]

@@ -27,7 +27,12 @@ from mesos_py.errors import Conflict, MesosPyError, NotLeader
 from mesos_py.host.open_files import raise_open_file_limit
 from mesos_py.model import job_credentials
 from mesos_py.security.caller import Caller, Login
-from mesos_py.security.grpc_calls import LoginFirst, interrupted_if_revoked, require_caller
+from mesos_py.security.grpc_calls import (
+    LoginFirst,
+    bind_guarded,
+    interrupted_if_revoked,
+    require_caller,
+)
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import health, rpc
 from mesos_py.v1 import agent_pb2, jobs_pb2, operator_pb2_grpc, scheduler_pb2, transfer_pb2
@@ -313,7 +318,7 @@ class GrpcServer:
         """Bind the server and return its port. Raises like `rpc.bind`."""
         if self._builtin is not None:
             return int(self._builtin.bind(ip, port))
-        return rpc.bind(self.server, ip, port, self._guard.tls)
+        return bind_guarded(self.server, ip, port, self._guard)
 
     def serve(self, leader_state: LeaderState, operator: OperatorRouter) -> None:
         """Register all services. Call before starting the server."""

@@ -40,6 +40,8 @@ _NO_USER: Final = 2**32 - 2
 @dataclass(eq=False)
 class _Stream:
     addresses: Sequence[Address]
+    # Whether the addresses are an agent's. A task's port may belong to any account.
+    is_to_agent: bool
     # Closing this stack ends the stream, at whatever stage it is.
     resources: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
@@ -61,7 +63,7 @@ class RelayService:
 
     def issue(self, c: Cluster, request: RelayRequest, caller: Caller) -> RelayTicket:
         """Authorize a connection and return its single-use ticket. Raises MesosPyError."""
-        stream = _Stream(access.authorize(c, request, caller))
+        stream = _Stream(access.authorize(c, request, caller), is_to_agent=not request.port)
         user = str(caller) if caller.principal else f"host {caller.peer.rpartition(':')[0]}"
         if self._counts[user] >= self._limit:
             raise Unavailable(f"{user} already has {self._limit} relayed streams (--relay-streams)")
@@ -124,10 +126,13 @@ class RelayService:
         stream.resources.close()
 
     async def _hand_over(self, stream: _Stream, client: socket.socket) -> None:
-        with await _dial_any(stream.addresses) as server:
-            # An agent on this host may identify an executor by the owner of its socket.
-            with contextlib.suppress(OSError):
-                os.fchown(server.fileno(), _NO_USER, -1)
+        check_owner = stream.is_to_agent and self._guard.tls is None
+        with await _dial_any(stream.addresses, check_owner) as server:
+            # An agent on this host identifies callers by the owners of their sockets, so the
+            # connection may stay ours only if the client is known to have our account.
+            if not self._guard.is_owner_only:
+                with contextlib.suppress(OSError):
+                    os.fchown(server.fileno(), _NO_USER, -1)
             keep_alive(client)
             if self._child is None or self._child.has_ended:
                 self._child = Child(requires_tls=self._guard.tls is not None)
@@ -143,12 +148,12 @@ class RelayService:
         self._counts -= Counter([user])
 
 
-async def _dial_any(addresses: Sequence[Address]) -> socket.socket:
+async def _dial_any(addresses: Sequence[Address], check_owner: bool) -> socket.socket:
     failures = []
     for address in addresses:
         try:
             async with asyncio.timeout(CONNECT_S):
-                return await dial(address.host, address.port)
+                return await dial(address.host, address.port, check_owner=check_owner)
         except OSError as error:
             failures.append(f"the master cannot connect to {address}: {reason_of(error)}")
     raise Unavailable(failures[0])

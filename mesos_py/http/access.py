@@ -14,7 +14,7 @@ from mesos_py.http.rebinding import is_rebinding
 from mesos_py.security.authorization import actions
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
-from mesos_py.security.guard import Guard, Realm, peer_chain
+from mesos_py.security.guard import Guard, Realm, peer_chain, transport_uid
 
 # aiohttp 3.14 warns about string keys, and earlier versions lack RequestKey.
 _CALLER: Final[Any] = getattr(web, "RequestKey", str)("caller")
@@ -33,6 +33,8 @@ class Access:
         target: The object of `action`.
         write_realm: The realm for methods other than GET and HEAD, if it differs.
         identify: Replaces `Guard.caller` on routes that accept proxied requests or job tokens.
+        for_tasks: Whether other accounts reach the handler of a server that is for its owner only.
+            The handler must then limit them to their own tasks.
     """
 
     realm: Realm | None
@@ -40,6 +42,7 @@ class Access:
     target: str | None = None
     write_realm: Realm | None = None
     identify: Callable[[web.Request, Realm | None], Caller] | None = None
+    for_tasks: bool = False
 
 
 PUBLIC: Final = Access(None)
@@ -61,6 +64,10 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
 
     Raises HttpRefusal with status 401, or Forbidden.
     """
+    if guard.is_owner_only and not access.for_tasks:
+        uid = transport_uid(request.transport)
+        if guard.is_stranger(uid):
+            raise guard.refuse_stranger(request.remote or "", uid)
     is_change = request.method not in ("GET", "HEAD")
     if is_change and access.write_realm is not None:
         access = replace(access, realm=access.write_realm)

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesos_py.base.address import Address
 from mesos_py.base.dialing import dial
+from mesos_py.security.own_account import dial_without_tls
 from mesos_py.security.tls import tls_errors
 
 Connection: TypeAlias = http.client.HTTPConnection
@@ -32,7 +33,8 @@ def connection_to(
     else:
         made = http.client.HTTPSConnection(str(server), timeout=timeout_s, context=context)
     # The default spends the whole timeout on an address that drops packets.
-    vars(made)["_create_connection"] = lambda to, limit_s, _: dial(to[0], to[1], limit_s)
+    connect = dial_without_tls if context is None else dial
+    vars(made)["_create_connection"] = lambda to, limit_s, _: connect(to[0], to[1], limit_s)
     return made
 
 

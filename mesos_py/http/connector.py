@@ -1,4 +1,4 @@
-"""An aiohttp connector that leaves no TLS socket open after it is closed."""
+"""An aiohttp connector for daemons: it checks their owner, and leaves no TLS socket open."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ import weakref
 from typing import Any
 
 import aiohttp
+from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
+
+from mesos_py.security import own_account
 
 
 class Connector(aiohttp.TCPConnector):
@@ -27,6 +30,18 @@ class Connector(aiohttp.TCPConnector):
         if req.is_ssl() and connection.transport is not None:
             self._tls_transports.add(connection.transport)
         return connection
+
+    async def _create_connection(
+        self, req: aiohttp.ClientRequest, *args: Any, **options: Any
+    ) -> ResponseHandler:
+        handler = await super()._create_connection(req, *args, **options)
+        if not req.is_ssl() and handler.transport is not None:
+            try:
+                own_account.check_connection(handler.transport.get_extra_info("socket"))
+            except OSError:
+                handler.close()
+                raise
+        return handler
 
     async def close(self, **options: Any) -> None:
         await super().close(**options)

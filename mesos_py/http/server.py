@@ -27,7 +27,8 @@ from mesos_py.http.bodies import SERVER_OPTIONS, read_body
 from mesos_py.http.error_responses import HttpRefusal, status_of
 from mesos_py.http.libprocess.receiver import Handler, IsTrusted, Receiver
 from mesos_py.http.media import RECORDIO
-from mesos_py.security.guard import Guard, Realm
+from mesos_py.security import own_account
+from mesos_py.security.guard import Guard, Realm, transport_uid
 from mesos_py.security.tls.listener import TlsListener
 from mesos_py.security.tls.server import ServerTls
 from mesos_py.telemetry import logs
@@ -159,7 +160,12 @@ class HttpServer:
             body_bytes=limits.body_bytes,
             body_s=limits.body_s,
             is_trusted=is_trusted,
+            admits=self._admits,
         )
+
+    def _admits(self, transport: asyncio.BaseTransport) -> bool:
+        guard = self.guard
+        return not (guard.is_owner_only and guard.is_stranger(transport_uid(transport)))
 
     async def start(self, ip: str, port: int, flag: str = "http-port") -> int:
         """Start listening and return the port. Port 0 picks a free one. Raises PortInUse."""
@@ -290,6 +296,8 @@ class HttpServer:
     async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         route = self._routes.match(request.rel_url.path)
         if route is None:
+            if request.transport is not None and not self._admits(request.transport):
+                return refusal(own_account.refusal())
             return refusal(HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found"))
         try:
             caller = http_access.admit(self.guard, request, route.access)

@@ -47,6 +47,15 @@ class SecurityFlags:
             "and ACLs; the other security flags override its parts"
         ),
     )
+    insecure: bool = flag(
+        False,
+        kind=config.boolean,
+        group=GROUP,
+        help=(
+            "Without security, serve everyone who can reach the ports, and allow any ip. Otherwise "
+            "only the account that started the daemon and root are served, on loopback"
+        ),
+    )
     tls_cert_file: Path | None = flag(
         None,
         kind=config.path,

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 import grpc.aio
 
+from mesos_py.base.address import Address
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unauthenticated
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
@@ -16,6 +17,12 @@ from mesos_py.transport import rpc
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 Identify: TypeAlias = Callable[[Context], object]
+
+
+def bind_guarded(server: grpc.aio.Server, ip: str, port: int, guard: Guard) -> int:
+    """Bind the server whose calls `guard` checks, and return its port. Raises like `rpc.bind`."""
+    guard.grpc_address = Address(ip, rpc.bind(server, ip, port, guard.tls))
+    return guard.grpc_address.port
 
 
 async def require_caller(

@@ -16,9 +16,10 @@ from enum import Enum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from mesos_py.base.address import readable_peer
-from mesos_py.errors import InvalidValue, Unauthenticated
+from mesos_py.base.address import Address, parse_address, readable_peer
+from mesos_py.errors import Forbidden, InvalidValue, Unauthenticated
 from mesos_py.model.job_credentials import job_token_in
+from mesos_py.security import own_account
 from mesos_py.security.audit import AuditLog
 from mesos_py.security.authenticator import Authenticator, PeerCertificate
 from mesos_py.security.caller import Caller, Login, Policy
@@ -43,6 +44,7 @@ _EXPIRY_CHECK_S: Final = 30.0
 _LOG_INTERVAL_S: Final = 1.0
 _WARN_BEFORE_EXPIRY_S: Final = 30 * 86400.0
 _CHAINS: Final[weakref.WeakKeyDictionary[ssl.SSLObject, bytes]] = weakref.WeakKeyDictionary()
+_UIDS: Final[weakref.WeakKeyDictionary[object, int | None]] = weakref.WeakKeyDictionary()
 
 
 class Realm(Enum):
@@ -85,6 +87,7 @@ class Guard:
         credentials: Path of a Mesos credentials file, or its JSON.
         name: Prefix of the realm names in WWW-Authenticate.
         credentials_flag: The flag to name in errors about `credentials`.
+        owner_only: Whether to serve only the account that started the server, and root.
 
     Raises:
         InvalidValue: A file is unreadable or invalid, or the settings are inconsistent.
@@ -97,8 +100,14 @@ class Guard:
         credentials: Path | str | None = None,
         name: str = "mesos-py",
         credentials_flag: str = "--credentials",
+        *,
+        owner_only: bool = False,
     ) -> None:
         flags = flags or SecurityFlags()
+        self.is_owner_only = owner_only
+        # Set by whoever binds a grpcio server, which reveals only the client's end of a connection.
+        # The built-in server checks each connection when it accepts it.
+        self.grpc_address: Address | None = None
         self.realms = frozenset(realms)
         self.name = name
         self.browser_hosts = flags.browser_hosts()
@@ -260,6 +269,24 @@ class Guard:
         """The identity with which this server calls others."""
         return self.tls.identity if self.tls is not None else Identity()
 
+    def is_stranger(self, uid: int | None) -> bool:
+        """Return whether this server refuses an account, whatever its credentials."""
+        return self.is_owner_only and uid not in own_account.trusted_uids()
+
+    def refuse_stranger(self, peer: str, uid: int | None) -> Forbidden:
+        """Record that a stranger has connected, and return the error to send."""
+        who = "an unknown account" if uid is None else f"user ID {uid}"
+        self.reject_handshake(peer, f"it comes from {who}; see --security-dir and --insecure")
+        return own_account.refusal()
+
+    def admit_grpc(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+        """Raise Forbidden if a call to the server at `grpc_address` comes from a stranger."""
+        if self.is_owner_only and self.grpc_address is not None:
+            peer = readable_peer(context.peer())
+            uid = own_account.client_uid(parse_address(peer), self.grpc_address)
+            if self.is_stranger(uid):
+                raise self.refuse_stranger(peer, uid)
+
     def caller(
         self,
         realm: Realm | None,
@@ -320,7 +347,8 @@ class Guard:
         *,
         for_jobs: bool = False,
     ) -> Caller:
-        """Identify the peer of a gRPC call. Raises like `caller`."""
+        """Identify the peer of a gRPC call. Raises like `caller`, or Forbidden for a stranger."""
+        self.admit_grpc(context)
         certificate = None
         if self.tls is not None:
             properties: Mapping[str, Any] = context.auth_context()
@@ -385,6 +413,16 @@ def grpc_authorization(context: grpc.aio.ServicerContext[Any, Any]) -> str | Non
     """Return the Authorization value of a gRPC call, if any."""
     pairs: Any = context.invocation_metadata() or ()
     return next((str(value) for key, value in pairs if key == "authorization"), None)
+
+
+def transport_uid(transport: asyncio.BaseTransport | None) -> int | None:
+    """Return the account behind a connection from this host, or None. It is looked up once."""
+    if transport is None:
+        return None
+    if transport not in _UIDS:
+        info = transport.get_extra_info
+        _UIDS[transport] = own_account.client_uid(info("peername"), info("sockname"))
+    return _UIDS[transport]
 
 
 def peer_chain(transport: asyncio.BaseTransport | None) -> bytes | None:

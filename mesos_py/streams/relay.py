@@ -78,7 +78,9 @@ class Relay:
         with contextlib.ExitStack() as stack:
             try:
                 async with asyncio.timeout(self.master.timeout_s):
-                    connection = stack.enter_context(await dial(leader.host, leader.port))
+                    connection = stack.enter_context(
+                        await dial(*leader, check_owner=not self.master.identity.uses_tls)
+                    )
                     await asyncio.get_running_loop().sock_sendall(connection, preamble)
                     reply = await _read_reply(connection)
             except OSError as error:

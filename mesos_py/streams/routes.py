@@ -42,7 +42,9 @@ class _Routes(Connector):
         self._timeout_s = timeout_s
         self._detour = detour if detour and detour.relay.mode != "never" else None
 
-    async def _create_connection(self, req: aiohttp.ClientRequest, *_: Any) -> ResponseHandler:
+    async def _create_connection(
+        self, req: aiohttp.ClientRequest, *_: Any, **__: Any
+    ) -> ResponseHandler:
         if self._detour is None:
             return await self._direct(req, self._timeout_s)
         relay = self._detour.relay
@@ -70,7 +72,9 @@ class _Routes(Connector):
     async def _direct(self, req: aiohttp.ClientRequest, timeout_s: float) -> ResponseHandler:
         try:
             async with asyncio.timeout(timeout_s):
-                connection = await dial(req.host, req.port or 0)
+                connection = await dial(
+                    req.host, req.port or 0, check_owner=not self._identity.uses_tls
+                )
         except OSError as error:
             raise self._unreachable(req, error) from None
         return await self._start(req, connection)

@@ -8,19 +8,29 @@ import socket
 
 import aiohappyeyeballs
 
+from mesos_py.security import own_account
 from mesos_py.streams.keepalive import keep_alive
 
 
-async def dial(host: str, port: int) -> socket.socket:
-    """Return a non-blocking connection with keepalive. Raises OSError."""
+async def dial(host: str, port: int, *, check_owner: bool = False) -> socket.socket:
+    """Return a non-blocking connection with keepalive. Raises OSError.
+
+    Set `check_owner` for a daemon that will not prove its identity with TLS.
+    """
     loop = asyncio.get_running_loop()
     try:
         found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except UnicodeError:
         raise OSError(f"{host!r} is not a valid host name") from None
     connection = await aiohappyeyeballs.start_connection(found, happy_eyeballs_delay=0.1)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    keep_alive(connection)
+    try:
+        if check_owner:
+            own_account.check_connection(connection)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        keep_alive(connection)
+    except OSError:
+        connection.close()
+        raise
     return connection
 
 

@@ -14,8 +14,9 @@ from google.protobuf.descriptor import ServiceDescriptor
 from google.protobuf.wrappers_pb2 import Int32Value as Response
 from google.protobuf.wrappers_pb2 import StringValue as Request
 
-from mesos_py.errors import Unauthenticated
+from mesos_py.errors import Forbidden, Unauthenticated
 from mesos_py.security.guard import Guard, Realm, grpc_authorization
+from mesos_py.transport import rpc
 
 SERVICE: Final = "grpc.health.v1.Health"
 _SERVING, _NOT_SERVING, _SERVICE_UNKNOWN = 1, 2, 3
@@ -58,6 +59,10 @@ class Health:
         """
 
         async def request_of(context: Context) -> Request:
+            try:
+                guard.admit_grpc(context)
+            except Forbidden as error:
+                await rpc.abort(context, error)
             request = await context.read() if _is_trusted(guard, context) else None
             return request if isinstance(request, Request) else Request()
 

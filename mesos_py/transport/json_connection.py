@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from mesos_py.base.address import Address
 from mesos_py.base.dialing import dial
 from mesos_py.errors import TIMED_OUT, InternalError, InvalidValue, MasterUnreachable
+from mesos_py.security import own_account
 from mesos_py.transport import json_calls
 from mesos_py.transport.wire_errors import decode_error
 
@@ -87,7 +88,9 @@ class JsonConnection:
             reason = getattr(error, "strerror", None) or "Socket closed"
             if isinstance(error, TimeoutError):
                 raise MasterUnreachable(f"{peer} {TIMED_OUT}", address=peer) from error
-            if is_reused or isinstance(error, ConnectionRefusedError):
+            if is_reused or isinstance(
+                error, ConnectionRefusedError | own_account.UntrustedListener
+            ):
                 raise MasterUnreachable(f"cannot reach {peer}: {reason}", address=peer) from error
             raise NotServed(address) from error
         if not kind:
@@ -115,7 +118,9 @@ class JsonConnection:
         self.close()
         self._socket = _connect(address, end_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls is not None:
+        if tls is None:
+            own_account.check_connection(self._socket)
+        else:
             self._socket.settimeout(_left_s(end_s))
             secure = tls.json_context.wrap_socket(
                 self._socket, server_hostname=address.host.encode()

@@ -35,7 +35,10 @@ class _Entry(NamedTuple):
 class MasterChannels:
     """At most one gRPC channel in use, plus an idle channel to each master that may lead next."""
 
-    def __init__(self, detector: Detector, identity: Identity) -> None:
+    def __init__(
+        self, detector: Detector, identity: Identity, *, loopback_only: bool = False
+    ) -> None:
+        self._loopback_only = loopback_only
         self._detector = detector
         self._identity = identity
         self._idle: dict[Address, _Entry] = {}
@@ -94,7 +97,8 @@ class MasterChannels:
 
     def _open(self, address: Address, *, ahead: bool) -> _Entry:
         tls = self._identity.tls()
-        return _Entry(address, rpc.open_channel(address, self._identity), tls, ahead)
+        channel = rpc.open_channel(address, self._identity, loopback_only=self._loopback_only)
+        return _Entry(address, channel, tls, ahead)
 
     def _is_usable(self, entry: _Entry) -> bool:
         # Do not reuse a channel after the TLS files were reloaded. Its certificate may be revoked,

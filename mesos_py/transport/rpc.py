@@ -7,8 +7,9 @@ import errno
 import json
 import re
 import socket
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, cast
 
 import grpc
@@ -16,7 +17,9 @@ import grpc.aio
 
 from mesos_py import errors
 from mesos_py.base.address import Address, parse_address
+from mesos_py.security import own_account
 from mesos_py.security.tls import tls_errors
+from mesos_py.transport.checked_channel import CheckedChannel
 from mesos_py.transport.outbox import Outbox
 from mesos_py.transport.wire_errors import TLS_REJECTED, decode_error, parts_of
 from mesos_py.version import VERSION
@@ -143,14 +146,18 @@ def server_options() -> Options:
     ]
 
 
-def open_channel(target: Address | str, identity: Identity | None = None) -> grpc.aio.Channel:
+def open_channel(
+    target: Address | str, identity: Identity | None = None, *, loopback_only: bool = False
+) -> grpc.aio.Channel:
     """Open a channel to an address or to a gRPC target such as "unix:/path".
 
-    It uses TLS if `identity` does. Pass `identity.metadata()` with each call.
+    It uses TLS if `identity` does. Pass `identity.metadata()` with each call. Without TLS, calls
+    fail if the address is another account's loopback port, or with `loopback_only`, if it is not on
+    loopback at all.
     """
     tls = identity.tls() if identity is not None else None
     if tls is None:
-        return grpc.aio.insecure_channel(str(target), options=channel_options())
+        return _without_tls(grpc.aio.insecure_channel, target, loopback_only)
     return grpc.aio.secure_channel(str(target), tls.channel_credentials(), channel_options())
 
 
@@ -158,8 +165,22 @@ def open_blocking_channel(target: Address, identity: Identity) -> grpc.Channel:
     """Like `open_channel`, but for synchronous calls."""
     tls = identity.tls()
     if tls is None:
-        return grpc.insecure_channel(str(target), options=channel_options())
+        return _without_tls(grpc.insecure_channel, target, False)
     return grpc.secure_channel(str(target), tls.channel_credentials(), channel_options())
+
+
+def _without_tls(new_channel: Callable[..., M], target: Address | str, loopback_only: bool) -> M:
+    check: Callable[[], None] | None = None
+    if own_account.checks_listeners() and not str(target).startswith("unix:"):
+        address = parse_address(target) if isinstance(target, str) else target
+        if (ip := own_account.resolve(address)) is not None:
+            target = Address(str(ip), address.port)
+        if ip is not None and ip.is_loopback:
+            check = partial(own_account.check_listener, ip, address.port)
+        elif loopback_only:
+            check = own_account.refuse_other_host
+    channel = new_channel(str(target), options=channel_options())
+    return channel if check is None else cast("M", CheckedChannel(channel, check))
 
 
 def is_up(channel: grpc.aio.Channel) -> bool:

@@ -102,6 +102,8 @@ class Daemon:
         }
         if self._writes_http_port:
             flags["http_port_file"] = str(self._http_port_file)
+        if flags["ip"] != LOOPBACK and "security_dir" not in flags:
+            flags.setdefault("insecure", ON)
         argv = [*MESOS_PY, self._kind]
         for name, value in flags.items():
             argv += [f"--{name.replace('_', '-')}", *([] if value == ON else [value])]

@@ -5,9 +5,11 @@ from __future__ import annotations
 import selectors
 import socket
 import threading
+from contextlib import nullcontext
 from typing import Final, Self
 
 from tests.kit import transports
+from tests.kit.accounts import sockets_of
 
 _CHUNK: Final = 1 << 16
 
@@ -19,10 +21,11 @@ class Proxy:
 
     `cut` closes open connections and refuses new ones. `block` silently discards traffic in both
     directions, like a network that drops packets. `restore` accepts new connections again and
-    closes the blocked ones.
+    closes the blocked ones. With `uid`, the target sees the connections come from that account.
     """
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, *, uid: int | None = None) -> None:
+        self._uid = uid
         self._lock = threading.Lock()
         self._pairs: list[tuple[socket.socket, socket.socket]] = []
         self._blocked = False
@@ -108,7 +111,8 @@ class Proxy:
             return
         try:
             host, _, port = self._targets[listener].rpartition(":")
-            far = socket.create_connection((host, int(port)))
+            with nullcontext() if self._uid is None else sockets_of(self._uid):
+                far = socket.create_connection((host, int(port)))
         except OSError:
             near.close()
             return

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import hmac
-import weakref
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NoReturn
@@ -16,9 +14,8 @@ from agent.core.state.effects import ExecutorKey
 from agent.core.state.records import Executor
 from agent.executor_key import ExecutorSigner
 from mesos_py.errors import Unauthenticated
-from mesos_py.host.socket_owners import peer_uid
 from mesos_py.security.caller import Caller, Login
-from mesos_py.security.guard import Guard
+from mesos_py.security.guard import Guard, transport_uid
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.executors")
@@ -30,6 +27,7 @@ class ExecutorAuth:
     Args:
         required: Whether executors must present their tokens.
         allow_tokenless: Also accept local TCP connections of the executor's Unix user.
+        trust_owner: With `allow_tokenless`, let the agent's owner and root call as any executor.
     """
 
     def __init__(
@@ -39,17 +37,18 @@ class ExecutorAuth:
         *,
         required: bool = False,
         allow_tokenless: bool = False,
+        trust_owner: bool = False,
     ) -> None:
         self._guard = guard
         self._signer = signer
         self._required = required
         self._allow_tokenless = allow_tokenless
+        self._trust_owner = trust_owner
         self._work_dir = ""
         self._containers: Mapping[str, Executor] = {}
         self._executors: Mapping[ExecutorKey, Executor] = {}
         # The containers of executors that were started without a token from the current key.
         self._exempt: set[str] = set()
-        self._uids: weakref.WeakKeyDictionary[object, int | None] = weakref.WeakKeyDictionary()
 
     def open(self, state: AgentState) -> None:
         """Start accepting the executors in `state`, once it has been restored."""
@@ -92,19 +91,15 @@ class ExecutorAuth:
             self._reject(token, peer)
         return False
 
-    async def local_uid(self, request: web.Request, token: str) -> int | None:
+    def local_uid(self, request: web.Request, token: str) -> int | None:
         """Return the Unix user that sent a request, if that may stand in for a token."""
-        if token or not (self._required and self._allow_tokenless) or request.transport is None:
+        if token or not (self._required and self._allow_tokenless):
             return None
-        connection, info = request.transport, request.transport.get_extra_info
-        if connection not in self._uids:
-            ends = info("peername"), info("sockname")
-            self._uids[connection] = await asyncio.to_thread(peer_uid, *ends)
-        return self._uids[connection]
+        return transport_uid(request.transport)
 
     def require(self, key: ExecutorKey, token: str, peer: str, uid: int | None = None) -> None:
         """Raise Unauthenticated or Forbidden unless the caller is the executor `key`."""
-        if not self._required:
+        if not self._required or (self._trust_owner and not self._guard.is_stranger(uid)):
             return
         executor, bearer = self._executors.get(key), self.bearer(token)
         if bearer is not None and bearer is not executor:

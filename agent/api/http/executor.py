@@ -86,9 +86,9 @@ class ExecutorApi:
 
     async def _authenticated_call(self, request: web.Request) -> Call:
         token, peer = bearer_token(request.headers.get("Authorization")), request.remote or ""
-        if not self._auth.required:
+        uid = self._auth.local_uid(request, token)
+        if not self._auth.required or uid is not None:
             check_host(self._server.guard, request)
-        uid = await self._auth.local_uid(request, token)
         limit = None if self._auth.precheck(token, peer, uid) else _UNPROVEN_BODY_BYTES
         if request.method != "POST":
             raise not_allowed(request.method, "POST")

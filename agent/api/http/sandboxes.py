@@ -153,9 +153,20 @@ class SandboxFiles:
         self, request: web.Request, token: str, caller: Caller
     ) -> web.StreamResponse | None:
         """Handle a request if its sandbox is shared with `token`, and otherwise return None."""
+        return await self._answer_if(request, caller, partial(is_shared_with, token=token))
+
+    async def answer_own(
+        self, request: web.Request, uid: int, caller: Caller
+    ) -> web.StreamResponse | None:
+        """Handle a request if the account `uid` owns its sandbox, and otherwise return None."""
+        return await self._answer_if(request, caller, lambda fd: os.fstat(fd).st_uid == uid)
+
+    async def _answer_if(
+        self, request: web.Request, caller: Caller, is_open: Callable[[int], bool]
+    ) -> web.StreamResponse | None:
         try:
             location = parse_location(request.rel_url.raw_path)
-            user = await asyncio.to_thread(self._shared_user, location, token)
+            user = await asyncio.to_thread(self._user_if, location, is_open)
         except (MesosPyError, OSError):
             return None
         return None if user is None else await self._answer(request, caller, user.__eq__)
@@ -276,13 +287,13 @@ class SandboxFiles:
                     denied.unknown = _unknown(location)
                 raise
 
-    def _shared_user(self, location: Location, token: str) -> str | None:
-        """Return the sandbox's user if it is shared with `token`."""
+    def _user_if(self, location: Location, is_open: Callable[[int], bool]) -> str | None:
+        """Return the sandbox's user if `is_open` accepts the sandbox's descriptor."""
         # The latest run could change between this check and the read.
         if location.run == LATEST:
             return None
         with sandbox.closing(self._open_sandbox(location)[1]) as directory:
-            if not is_shared_with(directory, token):
+            if not is_open(directory):
                 return None
             return self.user_of(location.run) or owner_of(directory)
 

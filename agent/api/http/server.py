@@ -25,6 +25,7 @@ from mesos_py.http import access, help, log_toggle
 from mesos_py.http.help import Help
 from mesos_py.http.log_toggle import LoggingToggle
 from mesos_py.http.server import HttpServer, Routes
+from mesos_py.security.guard import transport_uid
 from mesos_py.telemetry import logs, prometheus
 from mesos_py.telemetry.metrics import Metrics
 
@@ -63,9 +64,10 @@ class AgentHttp:
         self.files = FilesEndpoints()
         self.streams = Streams()
         # These three also accept tokens that the guard does not know, so they check the login.
-        routes.add(executor.PATH, self.executors.handle, access=access.PUBLIC)
-        routes.add(operator.PATH, self._operator_call, access=access.PUBLIC)
-        routes.add("/files", self._sandbox_file, access=access.PUBLIC)
+        for_tasks = access.Access(None, for_tasks=True)
+        routes.add(executor.PATH, self.executors.handle, access=for_tasks)
+        routes.add(operator.PATH, self._operator_call, access=for_tasks)
+        routes.add("/files", self._sandbox_file, access=for_tasks)
         self.v0.add_to(routes)
         self.files.add_to(routes)
         self.streams.add_to(routes)
@@ -135,9 +137,16 @@ class AgentHttp:
             return await self.operator.answer(request, caller)
 
     async def _sandbox_file(self, request: web.Request) -> web.StreamResponse:
+        anonymous, guard = access.caller_of(request), self.logins.guard
         if token := bearer_token(request.headers.get("Authorization")):
-            anonymous = access.caller_of(request)
             response = await self.sandboxes.answer_shared(request, token, anonymous)
+            if response is not None:
+                return response
+        uid = transport_uid(request.transport) if guard.is_owner_only else None
+        if uid is not None and guard.is_stranger(uid):
+            # Tasks that run as another account fetch each other's files, such as a shuffle's.
+            access.check_host(guard, request)
+            response = await self.sandboxes.answer_own(request, uid, anonymous)
             if response is not None:
                 return response
         with self.logins.http(request, access.READ) as caller:

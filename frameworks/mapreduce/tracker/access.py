@@ -15,7 +15,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.http import access as http_access
 from mesos_py.pools.task_secrets import is_secure
 from mesos_py.security.authorization import actions
-from mesos_py.security.exposure import exposure_warning
+from mesos_py.security.exposure import Exposure
 from mesos_py.security.flags import POLICY_DIR, SecurityFlags
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.identity import VARIABLE, Identity
@@ -23,13 +23,13 @@ from mesos_py.telemetry import prometheus
 
 
 class TrackerAccess:
-    """The security settings of a tracker's port. The default admits everyone.
+    """The security settings of a tracker's port. The default admits its owner and root.
 
     `flags` must have their defaults filled in. Raises InvalidValue.
     """
 
     def __init__(self, flags: SecurityFlags | None = None, allowed: Collection[str] = ()) -> None:
-        self._flags = flags = flags or SecurityFlags()
+        flags = flags or SecurityFlags()
         self.allowed = set(allowed)
         self.requires_login = flags.tls_ca_file is not None or flags.tokens is not None
         for name, value in (("--allow-principals", ",".join(allowed)), ("--acls", flags.acls)):
@@ -37,7 +37,12 @@ class TrackerAccess:
                 reason = "requires logins; set --security-dir, --tls-ca-file or --tokens"
                 raise InvalidValue(name, value, reason)
         realms = [Realm.WRITE] if self.requires_login else []
-        self.guard = Guard(flags, realms, name="mapreduce-tracker")
+        risks = (
+            () if self.requires_login else ("run commands as the tracker's user on every agent",)
+        )
+        self.exposure = Exposure(flags, risks)
+        owner_only = self.exposure.is_owner_only
+        self.guard = Guard(flags, realms, name="mapreduce-tracker", owner_only=owner_only)
 
     def check(self, identity: Identity) -> None:
         """Raise InvalidValue unless the port is as protected as the cluster of `identity`."""
@@ -51,11 +56,6 @@ class TrackerAccess:
         if self.requires_login and not self.allowed:
             reason = "is required, because the tracker has no certificate that names its principal"
             raise InvalidValue("--allow-principals", "", reason)
-
-    def warning(self, ip: str) -> str | None:
-        """Describe what is unprotected when listening on `ip`, if anything."""
-        risks = [] if self.requires_login else ["run commands as the tracker's user on every agent"]
-        return exposure_warning(ip, self._flags, risks)
 
     def admit(self, request: web.Request) -> None:
         """Check a request. Raises HttpRefusal with status 401, or Forbidden."""

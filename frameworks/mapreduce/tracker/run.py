@@ -13,6 +13,7 @@ from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.service import Server
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.security.exposure import export_insecure
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
@@ -36,7 +37,9 @@ def serve(
     """
     access = access or TrackerAccess()
     access.check(options.identity)
-    if (warning := access.warning(ip)) is not None:
+    access.exposure.check(ip)
+    export_insecure(access.exposure.flags)
+    if (warning := access.exposure.warning(ip)) is not None:
         log.warning(warning)
     stopped = threading.Event()
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from master.api.http2 import frames, limits, status
 from master.api.http2.acceptor import Acceptor, listen
 from master.api.http2.calls import CallStream, Client, Context, UnaryCall
-from master.api.http2.connection import Connection
+from master.api.http2.connection import Connection, ConnectionListener
 from master.api.http2.connection_set import ConnectionSet
 from master.api.http2.flusher import Flusher
 from master.api.http2.handlers import StreamAdapter, trailer_of
@@ -19,8 +20,10 @@ from master.api.http2.stream import Receiver, Stream
 from master.api.http2.tls import TlsLayer
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
+from mesos_py.base.address import Address
 from mesos_py.errors import MesosPyError
 from mesos_py.model import job_credentials
+from mesos_py.security import own_account
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import json_calls
@@ -44,6 +47,17 @@ class FrontEnds(Protocol):
         ...
 
     async def stop(self, grace_s: float) -> None: ...
+
+
+class _Refuser:
+    """The listener of a connection on which every call fails with the same error."""
+
+    def __init__(self, server: Http2Server, error: MesosPyError) -> None:
+        self.made, self.ended, self.lost = server.made, server.ended, server.lost
+        self._error = error
+
+    def opened(self, stream: Stream, path: str, headers: Mapping[str, str]) -> None:
+        stream.finish(trailer_of(self._error))
 
 
 class Http2Server:
@@ -148,16 +162,34 @@ class Http2Server:
 
     async def serve(self, accepted: socket.socket) -> None:
         """Serve a new connection, in a front end or in this process."""
-        if self._divert(accepted):
+        factory: Callable[[], asyncio.Protocol]
+        if (refusal := self._refusal(accepted)) is not None:
+            factory = partial(self._connection, _Refuser(self, refusal))
+        elif self._divert(accepted):
             return
-        is_json = self._json_protocol is not None and self._announces_json(accepted)
-        if not is_json and self.front_ends and self.front_ends.take(accepted):
+        elif self._json_protocol is not None and self._announces_json(accepted):
+            factory = self._json_connection
+        elif self.front_ends and self.front_ends.take(accepted):
             return
-        factory = self._json_connection if is_json else self._connection
+        else:
+            factory = partial(self._connection, self)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(factory, accepted)
         except OSError:
             accepted.close()  # The client has already disconnected.
+
+    def _refusal(self, accepted: socket.socket) -> MesosPyError | None:
+        """Return the error for all calls of a connection, if it comes from a stranger."""
+        if not self.guard.is_owner_only:
+            return None
+        try:
+            peer = accepted.getpeername()
+        except OSError:
+            return own_account.refusal()
+        uid = own_account.client_uid(peer, accepted.getsockname())
+        if not self.guard.is_stranger(uid):
+            return None
+        return self.guard.refuse_stranger(str(Address(*peer[:2])), uid)
 
     def _announces_json(self, accepted: socket.socket) -> bool:
         try:
@@ -169,8 +201,8 @@ class Http2Server:
         # A ClientHello lists its application protocols in clear text.
         return json_calls.PROTOCOL.encode() in first
 
-    def _connection(self) -> asyncio.Protocol:
-        return self._secured(Connection(self, self._flusher, self.fair_queue), "h2")
+    def _connection(self, listener: ConnectionListener) -> asyncio.Protocol:
+        return self._secured(Connection(listener, self._flusher, self.fair_queue), "h2")
 
     def _json_connection(self) -> asyncio.Protocol:
         assert self._json_protocol is not None

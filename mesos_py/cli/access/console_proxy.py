@@ -74,7 +74,7 @@ class ConsoleProxy:
             raise web.HTTPNotFound
         # Other users of this host can read the URL in the browser's command line.
         ends = request.get_extra_info("peername"), request.get_extra_info("sockname")
-        if not (self._any_user or await is_own(*ends)):
+        if not (self._any_user or is_own(*ends)):
             raise web.HTTPForbidden(text="the connection may be another user's; see --any-user")
         response = web.StreamResponse()
         try:

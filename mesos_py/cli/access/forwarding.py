@@ -61,7 +61,7 @@ class Forwarder:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
                 ends = connection.getpeername(), connection.getsockname()
-                if not (self._any_user or await is_own(*ends)):
+                if not (self._any_user or is_own(*ends)):
                     raise Refused("refused a connection that may be another user's; see --any-user")
                 await self._carry_or_follow(connection, port)
             except MesosPyError as error:

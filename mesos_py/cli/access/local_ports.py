@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import socket
 import sys
 from typing import Any, Final
 
 from mesos_py.errors import PortInUse
-from mesos_py.host.socket_owners import peer_uid
+from mesos_py.security.own_account import client_uid, trusted_uids
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -27,8 +26,6 @@ def listen(port: int, *, or_any: bool = False) -> socket.socket:
     return listening
 
 
-async def is_own(peer: Any, local: Any) -> bool:
+def is_own(peer: Any, local: Any) -> bool:
     """Return whether a connection comes from this user or root. Only Linux can tell."""
-    if sys.platform != "linux":
-        return True
-    return await asyncio.to_thread(peer_uid, peer, local) in (0, os.geteuid())
+    return sys.platform != "linux" or client_uid(peer, local) in trusted_uids()

@@ -60,8 +60,13 @@ class Receiver:
         body_bytes: int,
         body_s: float,
         is_trusted: IsTrusted | None = None,
+        admits: Callable[[asyncio.BaseTransport], bool] = lambda _: True,
     ) -> None:
-        """Create a receiver that counts its responses by status in `answered`."""
+        """Create a receiver that counts its responses by status in `answered`.
+
+        A connection that `admits` rejects is left to the HTTP server, which explains the refusal.
+        """
+        self.admits = admits
         self._process = process
         self._handler = handler
         self._is_trusted = is_trusted
@@ -207,6 +212,9 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport  # type: ignore[assignment]
         self._http.connection_made(transport)
+        # Ask at once, because a sender that has disconnected can no longer be identified.
+        if not self._receiver.admits(transport):
+            transport.set_protocol(self._http)
 
     def data_received(self, data: bytes) -> None:
         if self._reader is None:

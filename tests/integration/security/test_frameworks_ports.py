@@ -240,7 +240,7 @@ def test_job_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
         return access
 
     access = check("tracker", SecurityFlags())
-    assert (access.allowed, access.warning("0.0.0.0")) == ({"tracker"}, None)
+    assert (access.allowed, access.exposure.warning("0.0.0.0")) == ({"tracker"}, None)
     server = authority.directory / "tracker"
     for flags in (
         SecurityFlags(),
@@ -251,8 +251,10 @@ def test_job_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
             check("alice", flags)
     with pytest.raises(InvalidValue, match=r"--allow-principals.*requires logins"):
         configure(SecurityFlags(), "alice", {})
-    assert TrackerAccess().warning(LOOPBACK) is None
-    assert "INSECURE" in TrackerAccess().warning("0.0.0.0")
+    assert TrackerAccess().guard.is_owner_only
+    with pytest.raises(InvalidValue, match=r"--security-dir.*--insecure"):
+        TrackerAccess().exposure.check("0.0.0.0")
+    assert "INSECURE" in TrackerAccess(SecurityFlags(insecure=True)).exposure.warning("0.0.0.0")
 
 
 def test_shuffle_token_survives_a_tracker_restart_and_is_given_only_to_secure_workers(

@@ -1,6 +1,5 @@
 """The agent's security flags, executor key and secret store."""
 
-import socket
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,6 @@ from agent.ids import RandomIds
 from agent.security import AgentSecurityFlags, identity_of, make_guard, warnings_of
 from agent.volumes.secrets import SecretStore
 from mesos_py.errors import InvalidValue, Unauthenticated
-from mesos_py.host.socket_owners import peer_uid
 from mesos_py.security.authenticator import basic_header
 from mesos_py.security.guard import Guard, Realm
 
@@ -27,7 +25,9 @@ def test_insecure_or_inconsistent_security_flags_produce_warnings(tmp_path):
     secure = vars(AgentSecurityFlags(security_dir=tmp_path).with_security_defaults())
     assert secure["isolate_users"]
     assert warnings() == warnings(switch_user=False) == warnings("0.0.0.0", **secure) == ""
-    assert "anyone who can reach it can run commands in any task" in warnings("0.0.0.0")
+    assert "anyone who can reach it can run commands in any task" in warnings(
+        "0.0.0.0", insecure=True
+    )
     assert "--no-switch-user" in warnings(switch_user=False, **secure)
     assert "--http-credentials is unused" in warnings(http_credentials="{}")
     assert "needs --authenticate-http-executors" in warnings(allow_tokenless_executors=True)
@@ -77,14 +77,6 @@ def test_tokenless_executor_calls_from_other_hosts_are_rejected_before_their_bod
     assert auth.precheck("", "127.0.0.1", uid=1000)
     with pytest.raises(Unauthenticated):
         auth.precheck("", "10.0.0.1", uid=None)
-
-
-def test_peer_uid_is_found_only_while_the_socket_is_open(tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        with socket.create_connection(server.getsockname()) as client:
-            ends = client.getsockname(), server.getsockname()
-            assert peer_uid(*ends) == tmp_path.stat().st_uid
-        assert peer_uid(*ends) is None
 
 
 def test_secrets_of_exited_containers_are_swept(tmp_path: Path):

@@ -23,6 +23,7 @@ from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.http import blocking
 from mesos_py.security.expiry import Expiry, is_expiry_error, server_expiry
 from mesos_py.security.identity import Identity
+from mesos_py.security.own_account import dial_without_tls
 from mesos_py.security.tls.contexts import new_context
 from mesos_py.streams.relay import DIRECT_S, relay_mode
 
@@ -77,16 +78,17 @@ class Prober:
         self, address: Address, relay: Callable[[], socket.socket] | None
     ) -> tuple[socket.socket, bool]:
         """Return a connection, and whether it goes through the relay. Raises OSError."""
+        connect = dial_without_tls if self._context is None else dial
         if relay is not None and self._relay_mode != "never":
             if self._relay_mode != "always":
                 with contextlib.suppress(OSError):
-                    return dial(address.host, address.port, DIRECT_S), False
+                    return connect(address.host, address.port, DIRECT_S), False
             try:
                 return relay(), True
             except MesosPyError as error:
                 if self._relay_mode == "always":
                     raise OSError(error.message) from None
-        return dial(address.host, address.port, self._timeout_s), False
+        return connect(address.host, address.port, self._timeout_s), False
 
     def diagnose(self, address: Address) -> Probe:
         """Check whether a gRPC port fails because of an expired certificate.

@@ -21,7 +21,7 @@ def delays(monkeypatch):
             raise ConnectionRefusedError
         if table[target] > timeout_s:
             raise TimeoutError
-        return Mock(peer=target)
+        return Mock(peer=target, getpeername=lambda: ("192.0.2.1", 1))
 
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", e) for e in table])
     monkeypatch.setattr(dialing, "_connect", connect)

@@ -32,7 +32,7 @@ class Peer:
         self.detector = StandaloneDetector([LEADER, STANDBY])
         self.channels = MasterChannels(self.detector, self.identity)
 
-    def open(self, address, identity):
+    def open(self, address, identity, *, loopback_only):
         self.opened.append(Channel())
         return self.opened[-1]
 
