@@ -264,6 +264,15 @@ class AgentFlags(
             "proxy in the agent; with off, endpoint() returns one instance"
         ),
     )
+    private_loopback: bool = flag(
+        True,
+        kind=flags.boolean,
+        group="Tasks and executors",
+        help=(
+            "Let only a task's user and root connect to the TCP servers that the task binds to a "
+            "loopback address. Needs root and nftables"
+        ),
+    )
     nested_containers: str = flag(
         "own-user",
         kind=flags.choice("off", "own-user", "any-user"),

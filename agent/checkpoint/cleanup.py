@@ -26,6 +26,7 @@ from agent.core.recovery import agent_record
 from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
+from agent.loopback.manager import remove_table
 from agent.os_level.sandbox import SUPERVISORS
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.temporary import TempDirs
@@ -78,6 +79,7 @@ async def clean_up(
             Bundle(str(work_dir), container_id, flags.get("image_runtime", "runc")).remove()
         shutil.rmtree(work_dir / SUPERVISORS, ignore_errors=True)
         await asyncio.to_thread(remove_rules, work_dir)
+        await asyncio.to_thread(remove_table, work_dir)
         remove_results(str(work_dir))
         SecretStore(str(work_dir)).remove_all_but(())
         _remove_temp_dirs(str(work_dir))

@@ -11,6 +11,7 @@ from agent.containers.signals import TaskSignals
 from agent.core.recovery import SavedContainer
 from agent.core.state.agent_state import Settings
 from agent.core.tasks import images
+from agent.os_level.users import Users
 from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime
 from mesos_py.model.images import has_image
@@ -90,6 +91,7 @@ def docker_launcher(
     fetcher: UriFetcher,
     metrics: Metrics,
     signals: TaskSignals | None = None,
+    users: Users | None = None,
 ) -> DockerLauncher | None:
     """Create the Docker launcher, or return None if it is disabled. Imports the SDK lazily."""
     if DOCKER not in flags[FLAG]:
@@ -104,4 +106,5 @@ def docker_launcher(
         fetcher,
         metrics,
         signals,
+        users=users,
     )

@@ -95,6 +95,12 @@ class Launcher:
         return len(self._containers.tracked)
 
     @property
+    def warden_pid(self) -> int:
+        """The process ID of the current warden, or 0 while there is none."""
+        client = self._warden.client
+        return client.pid if client is not None else 0
+
+    @property
     def supports_kill_mode(self) -> bool:
         """False while the warden of an older release, which ignores the mode, keeps running."""
         return self._warden.version >= protocol.KILL_MODE_SINCE

@@ -100,6 +100,7 @@ def connect_to_master(tasks: BackgroundTasks, flags: AgentFlags, parts: Componen
         link.report_usage(totals)
 
     tasks.run_essential("service addresses", parts.services.run())
+    tasks.run_essential("private loopback", parts.loopback.run())
     tasks.run_essential("link to the master", link.run())
     if interval_s := flags.usage_sample_interval_s:
         tasks.run(report_totals(parts.usage, interval_s, sampled))

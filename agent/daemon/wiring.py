@@ -48,6 +48,7 @@ from agent.fetcher.uploads import from_leader
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
 from agent.isolation.runner import IsolatorRunner
+from agent.loopback.manager import PrivateLoopback
 from agent.os_level.users import Users
 from agent.sandboxes.manager import SandboxManager
 from agent.services.manager import Services
@@ -80,6 +81,7 @@ class Components:
     usage: UsageCollector
     http_port: int
     services: Services
+    loopback: PrivateLoopback
 
 
 async def wire(
@@ -111,15 +113,21 @@ async def wire(
     )
     stack.callback(shell.close)
     files = _file_service(stack, base, core, sandboxes, registration)
-    executors = ExecutorStreams(shell)
+    executors, fetcher = ExecutorStreams(shell), _fetcher(base)
 
-    fetcher = _fetcher(base)
-    launcher = _posix_launcher(base, shell, fetcher, sandboxes)
+    loopback = await _private_loopback(stack, base, core, shutdown)
+    launcher = _posix_launcher(base, shell, fetcher, sandboxes, loopback)
     launcher.signals.records = core
     services = _services(stack, flags, core, shutdown)
     link = shutdown.link = _master_link(base, shell, services)
     docker = containerizers.docker_launcher(
-        dataclasses.asdict(flags), core_settings, shell, fetcher, metrics, launcher.signals
+        dataclasses.asdict(flags),
+        core_settings,
+        shell,
+        fetcher,
+        metrics,
+        launcher.signals,
+        launcher.users,
     )
     registration.launcher, registration.docker = launcher, docker
     if recovered.agent_id:
@@ -170,7 +178,9 @@ async def wire(
     _add_task_services(server, http, base, core, files, launcher, docker)
     await server.start()
     usage = UsageCollector(core.state, used, SystemClock())
-    return Components(core, shell, link, launcher, docker, sandboxes, usage, http.port, services)
+    return Components(
+        core, shell, link, launcher, docker, sandboxes, usage, http.port, services, loopback
+    )
 
 
 def _sandboxes(
@@ -254,6 +264,22 @@ def _services(
     return services
 
 
+async def _private_loopback(
+    stack: contextlib.AsyncExitStack, base: Foundation, core: AgentCore, shutdown: Shutdown
+) -> PrivateLoopback:
+    loopback = PrivateLoopback(core.state, wanted=base.flags.private_loopback)
+    stack.push_async_callback(
+        lambda: asyncio.to_thread(loopback.close, keep_tasks=shutdown.keep_tasks)
+    )
+    await asyncio.to_thread(loopback.recover)
+    base.metrics.watch(
+        "private_loopback",
+        "Whether the loopback servers of tasks accept only their own users",
+        lambda: loopback.is_enforced,
+    )
+    return loopback
+
+
 def _master_link(base: Foundation, shell: Shell, services: Services) -> MasterLink:
     return MasterLink(
         base.detector,
@@ -264,25 +290,32 @@ def _master_link(base: Foundation, shell: Shell, services: Services) -> MasterLi
         access_token=base.logins.master_token,
         policy=base.policy,
         services=services,
+        loopback_only=base.guard.is_owner_only,
     )
 
 
 def _posix_launcher(
-    base: Foundation, shell: Shell, fetcher: Fetcher, sandboxes: SandboxManager
+    base: Foundation,
+    shell: Shell,
+    fetcher: Fetcher,
+    sandboxes: SandboxManager,
+    loopback: PrivateLoopback,
 ) -> Launcher:
     flags, work_dir = base.flags, str(base.work_dir)
     on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
-    return Launcher(
+    launcher = Launcher(
         work_dir,
         shell,
         fetcher,
         on_loss,
         flags.recovery_timeout_s,
-        users=Users(switch=flags.switch_user),
+        users=Users(switch=flags.switch_user, prepare=loopback.protect),
         temp_dirs=sandboxes.temp_dirs,
         images=ImageRuntime(vars(flags), work_dir, base.metrics) if flags.image_providers else None,
         private_volumes=bool(flags.isolate_users),
     )
+    loopback.warden_pid = lambda: launcher.warden_pid
+    return launcher
 
 
 def _router(

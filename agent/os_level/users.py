@@ -6,7 +6,7 @@ import contextlib
 import os
 import pwd
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from mesos_py.errors import Refused
@@ -14,6 +14,7 @@ from mesos_py.errors import Refused
 # Accounts rarely change, and a directory service lookup can take seconds.
 _CACHE_TTL_S: Final = 60.0
 LOGIN_VARIABLES: Final = ("HOME", "USER", "LOGNAME")
+CAP_NET_ADMIN: Final = 12
 
 
 class User(NamedTuple):
@@ -41,8 +42,14 @@ class User(NamedTuple):
 class Users:
     """Cached user lookups. `known` never blocks; `find` may, so call it in a thread."""
 
-    def __init__(self, *, switch: bool = True) -> None:
-        """Resolve every name to the agent's own user if `switch` is false."""
+    def __init__(
+        self, *, switch: bool = True, prepare: Callable[[int], None] = lambda _: None
+    ) -> None:
+        """Resolve every name to the agent's own user if `switch` is false.
+
+        `prepare` gets the ID of each user that was looked up, before anything can run as that user.
+        """
+        self._prepare = prepare
         self._switch = switch
         self._agent_user = User(os.geteuid(), os.getegid(), None)
         # In a container, the agent's uid may have no account.
@@ -82,6 +89,7 @@ class Users:
                 user=name,
             )
         user = _named(user, entry)
+        self._prepare(user.uid)
         self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
         return user
 

@@ -45,7 +45,7 @@ class Kernel:
     def is_intact(self) -> bool:
         """Return whether the table and a route still exist. A firewall may delete tables."""
         try:
-            nat.send("check the table", [rules.flush_chain(self._table, self._member)])
+            nat.send("check the table", [nftables.flush_chain(self._table, self._member)])
             # After a flush, the isolator may restore its port mappings later than this table.
             return _port_tables() <= self._port_tables and _has_route()
         except OSError:
@@ -54,7 +54,7 @@ class Kernel:
     def join(self, cluster_id: str) -> None:
         """Create or adopt the cluster's table. The next `apply` rewrites all services."""
         table = self._table = _TABLES + cluster_id
-        nat.send(f"create {table}", [*rules.base(table), rules.new_chain(table, self._member)])
+        nat.send(f"create {table}", [*rules.base(table), nftables.new_chain(table, self._member)])
         self.leave(keep=table)
         found = (each for each in nat.chains(table) if each.startswith(rules.SERVICE_CHAIN))
         self._applied = {each.removeprefix(rules.SERVICE_CHAIN): None for each in found}

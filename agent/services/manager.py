@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.core.state.agent_state import AgentState
-from agent.os_level.users import has_capability
+from agent.os_level.users import CAP_NET_ADMIN, has_capability
 from agent.services.lookups import Lookups
 from agent.services.names import Names
 from agent.services.proxy import Proxy
@@ -26,7 +26,6 @@ log = logs.get("agent.services")
 
 # How often to repair a deleted table, and to retry what has failed.
 REPAIR_S: Final = 2.0
-_CAP_NET_ADMIN: Final = 12
 # Empty files in the work directory, which exist while tasks may depend on that way of forwarding.
 _MARKERS: Final = {KERNEL: "forwards-in-kernel", PROXY: "forwards-in-proxy"}
 
@@ -143,7 +142,7 @@ class Services:
 
 def _choose_mode(state: AgentState, flag: str) -> str:
     """Return the mode that the flag asks for, unless running tasks need the earlier mode."""
-    is_allowed = flag == "auto" and has_capability(_CAP_NET_ADMIN)
+    is_allowed = flag == "auto" and has_capability(CAP_NET_ADMIN)
     wanted = "" if flag == "off" else KERNEL if is_allowed else PROXY
     for mode, name in _MARKERS.items():
         if mode != wanted and (marker := Path(state.settings.work_dir, name)).exists():

@@ -49,7 +49,6 @@ _BRIDGES: Final = (names.BRIDGES, "docker", "br-")
 # Only the first translation of a connection counts, so come before the port mappings.
 _PRIORITY: Final = nf.DSTNAT - 10
 # linux/netfilter.h, nf_tables.h, nf_conntrack_common.h, icmp.h
-_INPUT: Final = 1
 _GOTO: Final = -4
 _VERDICT_TYPE, _MARK_TYPE = 0xFFFFFF00, 19
 _CT_DST_IP, _ORIGINAL, _NEW = 20, 0, 1 << 3
@@ -77,7 +76,7 @@ def base(table: str) -> list[Any]:
     ]
     unserved = [destination, *nf.within(RANGE), *nf.match_conntrack(nf.CT_STATE, _NEW, nf.NEQ)]
     refusals = [
-        [*unserved, *_match_protocol("tcp"), genex("reject", {"type": _TCP_RESET})],
+        [*unserved, *nf.match_protocol("tcp"), genex("reject", {"type": _TCP_RESET})],
         [*unserved, genex("reject", {"type": _ICMP, "icmp_code": _PORT_UNREACHABLE})],
     ]
     made = [nf.table_message(table, nft.NFT_MSG_NEWTABLE)]
@@ -87,10 +86,10 @@ def base(table: str) -> list[Any]:
         ("nat", "prerouting", nf.PREROUTING, _PRIORITY, bridged),
         ("nat", "postrouting", nf.POSTROUTING, nf.SRCNAT, sources),
         ("filter", "refuse-output", nf.OUTPUT, nf.FILTER, refusals),
-        ("filter", "refuse-input", _INPUT, nf.FILTER, refusals),
+        ("filter", "refuse-input", nf.INPUT, nf.FILTER, refusals),
         ("filter", "refuse-forward", nf.FORWARD, nf.FILTER, refusals),
     ):
-        made += [nf.base_chain(table, kind, name, hook, priority), flush_chain(table, name)]
+        made += [nf.base_chain(table, kind, name, hook, priority), nf.flush_chain(table, name)]
         made += [nf.rule(table, name, each) for each in listed]
     return made
 
@@ -99,14 +98,14 @@ def set_service(table: str, ip: str, routes: Routes) -> list[Any]:
     """Build the messages that create a service or replace its destinations."""
     name, pairs = SERVICE_CHAIN + ip, nf.IPV4_ADDR << 6 | nf.INET_SERVICE
     made = [
-        new_chain(table, name),
-        flush_chain(table, name),
+        nf.new_chain(table, name),
+        nf.flush_chain(table, name),
         _new_map(table, name, key_type=_MARK_TYPE, data_type=pairs, data_len=8),
         nf.message(nft.nft_set_elem_list_msg, nft.NFT_MSG_DELSETELEM, 0, table=table, set=name),
     ]
     targets: list[Any] = []
     for (protocol, port), listed in routes.items():
-        match = [*_match_protocol(protocol), nf.payload(nf.TRANSPORT_HEADER, 2, 2)]
+        match = [*nf.match_protocol(protocol), nf.payload(nf.TRANSPORT_HEADER, 2, 2)]
         match += nf.compare(nf.EQ, struct.pack("!H", port))
         if len(listed) > 1:
             # Each port has its own block of keys, so that no key ever leads to another port.
@@ -120,7 +119,10 @@ def set_service(table: str, ip: str, routes: Routes) -> list[Any]:
             )
         # This rule also serves a packet that meets the old rule above and the new, smaller map.
         address, number = listed[0]
-        fixed = [_load(nf.REG32_00, address.packed), _load(nf.REG32_01, struct.pack("!H", number))]
+        fixed = [
+            nf.load(nf.REG32_00, address.packed),
+            nf.load(nf.REG32_01, struct.pack("!H", number)),
+        ]
         made.append(nf.rule(table, name, [*match, *fixed, nf.dnat()]))
     made += nf.element_messages(table, name, nft.NFT_MSG_NEWSETELEM, NLM_F_CREATE, targets)
     return made + _dispatch(table, ip, nft.NFT_MSG_NEWSETELEM, NLM_F_CREATE)
@@ -137,14 +139,6 @@ def drop_service(table: str, ip: str) -> list[Any]:
     ]
 
 
-def new_chain(table: str, name: str) -> Any:
-    return nf.message(nft.nft_chain_msg, nft.NFT_MSG_NEWCHAIN, NLM_F_CREATE, table=table, name=name)
-
-
-def flush_chain(table: str, name: str) -> Any:
-    return nf.message(nft.nft_rule_msg, nft.NFT_MSG_DELRULE, 0, table=table, chain=name)
-
-
 def drop_chain(table: str, name: str) -> Any:
     return nf.message(nft.nft_chain_msg, nft.NFT_MSG_DELCHAIN, 0, table=table, name=name)
 
@@ -157,23 +151,13 @@ def _choose(name: str, first: int, count: int) -> list[Any]:
     return [number, genex("lookup", {"set": name, "sreg": nf.REG_1, "dreg": nf.REG_1})]
 
 
-def _load(register: int, value: bytes) -> Any:
-    return genex("immediate", {"dreg": register, "data": nf.value_of(value)})
-
-
-def _match_protocol(protocol: str) -> list[Any]:
-    load = genex("meta", {"dreg": nf.REG_1, "key": nf.META_L4PROTO})
-    return [load, *nf.compare(nf.EQ, bytes([nf.PROTOCOLS[protocol]]))]
-
-
 def _new_map(table: str, name: str, **types: int) -> Any:
     fields = {"table": table, "name": name, "flags": {"NFT_SET_MAP"}, "key_len": 4, "id": 1}
     return nf.message(nft.nft_set_msg, nft.NFT_MSG_NEWSET, NLM_F_CREATE, **fields, **types)
 
 
 def _dispatch(table: str, ip: str, kind: int, flags: int) -> list[Any]:
-    goto = {"attrs": [("NFTA_VERDICT_CODE", _GOTO), ("NFTA_VERDICT_CHAIN", SERVICE_CHAIN + ip)]}
-    element = _element(IPv4Address(ip).packed, {"attrs": [("NFTA_DATA_VERDICT", goto)]})
+    element = _element(IPv4Address(ip).packed, nf.verdict(_GOTO, SERVICE_CHAIN + ip))
     return nf.element_messages(table, _SERVICES, kind, flags, [element])
 
 

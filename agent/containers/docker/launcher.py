@@ -49,6 +49,7 @@ from agent.isolation.base import Limitation
 from agent.os_level.processes import start_ticks
 from agent.os_level.sandbox import STDOUT
 from agent.os_level.signalling.targets import Target
+from agent.os_level.users import Users
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS
@@ -82,6 +83,8 @@ class DockerLauncher:
         fetcher: UriFetcher,
         metrics: Metrics,
         signals: TaskSignals | None = None,
+        *,
+        users: Users | None = None,
     ) -> None:
         """Create the launcher. `endpoint` is the address of the agent's executor service.
 
@@ -91,7 +94,7 @@ class DockerLauncher:
         self._work_dir = work_dir
         self._events = events
         self._engine = Engine(settings)
-        self._starter = ContainerStarter(self._engine, settings, work_dir, endpoint, fetcher)
+        self._starter = ContainerStarter(self._engine, settings, work_dir, endpoint, fetcher, users)
         self.images = self._starter.images
         self._remover = ContainerRemover(self._engine)
         self._control = ContainerControl(self._engine, settings, self._spawn, signals)

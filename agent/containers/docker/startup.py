@@ -64,12 +64,13 @@ class ContainerStarter:
         work_dir: str,
         endpoint: str,
         fetcher: UriFetcher,
+        users: Users | None = None,
     ) -> None:
         self._engine = engine
         self._settings = settings
         self._work_dir = work_dir
         self._endpoint = endpoint
-        self._users = Users(switch=settings.switch_user)
+        self._users = users or Users(switch=settings.switch_user)
         self._volumes = VolumeStore(work_dir)
         self._fetcher = fetcher
         self.images = ImagePuller(engine, settings)

@@ -20,7 +20,7 @@ _BATCH_BEGIN: Final = 0x10
 _BATCH_END: Final = 0x11
 
 # linux/netfilter.h, nf_tables.h, rtnetlink.h, nf_conntrack_common.h
-PREROUTING, FORWARD, OUTPUT, POSTROUTING = 0, 2, 3, 4
+PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = 0, 1, 2, 3, 4
 DSTNAT, FILTER, SRCNAT = -100, 0, 100
 DROP, ACCEPT = 0, 1
 REG_VERDICT: Final = 0
@@ -76,6 +76,11 @@ def match_device(direction: int, device: str, operator: int) -> list[Any]:
     return [genex("meta", {"dreg": REG_1, "key": direction}), *compare(operator, name)]
 
 
+def match_protocol(protocol: str) -> list[Any]:
+    number = genex("meta", {"dreg": REG_1, "key": META_L4PROTO})
+    return [number, *compare(EQ, bytes([PROTOCOLS[protocol]]))]
+
+
 def payload(header: int, offset: int, length: int) -> Any:
     """Load a field of the packet into register 1."""
     return genex("payload", {"dreg": REG_1, "base": header, "offset": offset, "len": length})
@@ -100,6 +105,16 @@ def dnat() -> Any:
 def masked(mask: bytes) -> list[Any]:
     fields = {"sreg": REG_1, "dreg": REG_1, "len": len(mask)}
     return [genex("bitwise", {**fields, "mask": value_of(mask), "xor": value_of(bytes(len(mask)))})]
+
+
+def load(register: int, value: bytes) -> Any:
+    return genex("immediate", {"dreg": register, "data": value_of(value)})
+
+
+def verdict(code: int, chain: str = "") -> dict[str, Any]:
+    """Build a verdict as data. A jump or goto names its `chain`."""
+    attributes = [("NFTA_VERDICT_CODE", code), *([("NFTA_VERDICT_CHAIN", chain)] if chain else [])]
+    return {"attrs": [("NFTA_DATA_VERDICT", {"attrs": attributes})]}
 
 
 def compare(operator: int, value: bytes) -> list[Any]:
@@ -127,6 +142,14 @@ def base_chain(table: str, kind: str, name: str, hook: int, priority: int) -> An
         type=kind,
         policy=ACCEPT,
     )
+
+
+def new_chain(table: str, name: str) -> Any:
+    return message(nft.nft_chain_msg, nft.NFT_MSG_NEWCHAIN, NLM_F_CREATE, table=table, name=name)
+
+
+def flush_chain(table: str, name: str) -> Any:
+    return message(nft.nft_rule_msg, nft.NFT_MSG_DELRULE, 0, table=table, chain=name)
 
 
 def rule(table: str, chain: str, expressions: list[Any]) -> Any:

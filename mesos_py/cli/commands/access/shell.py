@@ -48,7 +48,7 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
         "help": "With --image: a Docker config.json with credentials for the pull."
     },
     "own_network": {
-        "help": "Use a private network, whose loopback ports other users cannot reach."
+        "help": "Use a private network, with its own ports."
     },
     # The 128 MB of `run` would not hold an editor's server or a notebook.
     "mem": {"default": "1024"},

@@ -28,6 +28,10 @@ _DAEMON: Final = {
     ),
 }
 _AGENT: Final = _DAEMON | {
+    "private_loopback": (
+        "every account can connect to the servers that tasks bind to loopback addresses",
+        "Run the agent as root, without --no-private-loopback. Its log names any other cause.",
+    ),
     "container_pids_limit": (
         "no process limit: one task can use up the host's process IDs",
         "Set the agent's --cgroups-pids-limit, with cgroups in --isolation.",

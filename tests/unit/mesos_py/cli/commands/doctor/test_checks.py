@@ -24,6 +24,7 @@ DAY, GB = 86400, 1 << 30
 PROTECTIONS = {
     "logins_required": "login",
     "default_deny": "default-deny",
+    "private_loopback": "--no-private-loopback",
     "container_pids_limit": "--cgroups-pids-limit",
     "disk_quota_enforced": "--enforce-container-disk-quota",
     "default_disk_quota_bytes": "--container-disk-default-quota",
