@@ -67,6 +67,7 @@ BENCHES: Final = {
     "futures": "bench.engines.futures",
     "http": "bench.http",
     "security": "bench.security",
+    "own_account": "bench.own_account",
     "flow": "bench.flow",
     "flow_latency": "bench.flow.versions",
     "flow_figures": "bench.flow.figures",
