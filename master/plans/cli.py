@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 import time
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, Any, Final
@@ -90,10 +89,10 @@ def command() -> None:
 
 
 def _read(file: str) -> str:
-    if file == "-":
-        data = sys.stdin.buffer.read(textfiles.MAX_BYTES)
-        return textfiles.decode_text("FILE", data, source="-")
-    return textfiles.read_text("FILE", file)
+    from master.plans.parser import MAX_BYTES
+
+    data = textfiles.read_argument("FILE", file, max_bytes=MAX_BYTES)
+    return textfiles.decode_text("FILE", data, source=file)
 
 
 def _print_json(content: object) -> None:

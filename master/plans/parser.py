@@ -21,6 +21,7 @@ from master.plans import values as v
 from master.plans.problems import Problem, raise_first
 from mesos_py.base.ids import check_role
 from mesos_py.base.spelling import did_you_mean
+from mesos_py.config.fields import unquote_number
 from mesos_py.config.textfiles import parse_toml
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.resources.names import likely_meant
@@ -159,7 +160,8 @@ class _Reader:
     def plan(self, document: dict[str, Any]) -> Plan | None:
         top = Place("")
         self._unknown(top, document, ("schema", "plan", *MAX_ENTRIES))
-        if type(schema := document.get("schema")) is not int or schema != SCHEMA:
+        schema = unquote_number(document.get("schema"))
+        if type(schema) is not int or schema != SCHEMA:
             reason = (
                 f"must be the integer {SCHEMA}"
                 if "schema" in document

@@ -50,9 +50,13 @@ def _converter(validator: Callable[..., T], *args: object, **options: object) ->
     return convert
 
 
-boolean: Final = _converter(fields.boolean)
+_boolean: Final = _converter(fields.boolean)
 text: Final = _converter(fields.string)
 _array: Final = _converter(fields.array)
+
+
+def boolean(value: Any) -> bool:
+    return _boolean(fields.unquote_boolean(value))
 
 
 def label(value: Any) -> str:
@@ -83,14 +87,17 @@ def choice(*allowed: str) -> Converter:
 
 
 def integer(low: int, high: int) -> Converter:
-    return _converter(fields.integer, low, high, exact=True)
+    convert = _converter(fields.integer, low, high, exact=True)
+    return lambda value: convert(fields.unquote_number(value))
 
 
 def number(low: float, high: float) -> Converter:
-    return _converter(fields.number, low, high)
+    convert = _converter(fields.number, low, high)
+    return lambda value: convert(fields.unquote_number(value))
 
 
 def ratio(value: Any) -> float:
+    value = fields.unquote_number(value)
     if type(value) not in (int, float) or not (value == 0 or 0.001 <= value <= 1e9):
         raise ValueError("must be a number >= 0: either 0, or from 0.001 to 1e9")
     return float(value)
@@ -158,6 +165,7 @@ def amount(units: str) -> Converter:
     own = "a whole number of slots" if units == "slots" else 'resources such as "cpus:4;mem:8192"'
 
     def convert(value: Any) -> Amount:
+        value = fields.unquote_number(value)
         if type(value) is int and 0 <= value <= (MAX_SLOTS if units == "slots" else 0):
             return Amount("slots", value)
         if isinstance(value, dict) and list(value) == ["hosts"]:

@@ -5,21 +5,43 @@ Each takes the field's path and its value. It returns the value, or raises Inval
     integer("update.batch", 0, 1, 100)
     # InvalidValue: update.batch: 0: must be an integer from 1 to 100
 
-A format that accepts other spellings, such as quoted numbers, converts them first.
+A format that accepts other spellings converts them first, for example with `unquote_number`.
 """
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Final, TypeVar
 
 from mesos_py.base.spelling import did_you_mean
+from mesos_py.config import types
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
 
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_DIRECTION_OVERRIDE: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
+_DECIMAL: Final = re.compile(r"[+-]?(?:[0-9]{1,15}(?:\.[0-9]{1,15})?|\.[0-9]{1,15})")
+
+
+# --- Other spellings -----------------------------------------------------------------------------
+
+
+def unquote_number(value: object) -> object:
+    """Convert a string such as "4" or "0.5" to a number, and return any other value as it is."""
+    if not isinstance(value, str) or not _DECIMAL.fullmatch(value.strip()):
+        return value
+    return float(value) if "." in value else int(value)
+
+
+def unquote_boolean(value: object) -> object:
+    """Convert a string such as "true" or "no" to a Boolean, and return any other value as it is."""
+    if isinstance(value, str):
+        with contextlib.suppress(ValueError):
+            return types.boolean.parse(value)
+    return value
 
 
 # --- Scalars -------------------------------------------------------------------------------------
@@ -76,6 +98,17 @@ def name(where: str, value: object) -> str:
     if not is_name(given):
         reason = "must not be empty, start or end with a space, or contain control characters"
         raise InvalidValue(where, value, reason)
+    return given
+
+
+def new_name(where: str, value: object) -> str:
+    """Validate a `name` that other users will read, and that must not reorder the text beside it.
+
+    Use `name` for stored records, which may predate this rule.
+    """
+    if found := _DIRECTION_OVERRIDE.search(given := name(where, value)):
+        reason = f"must not contain U+{ord(found[0]):04X}, which changes the direction of text"
+        raise InvalidValue(where, given, reason)
     return given
 
 

@@ -5,15 +5,22 @@ from __future__ import annotations
 import codecs
 import json
 import os
+import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from mesos_py.config.document_limits import (
+    MAX_DEPTH,
+    MAX_JSON_ITEMS,
+    TOO_DEEP,
+    json_excess,
+    toml_excess,
+)
 from mesos_py.errors import InvalidValue
 
 MAX_BYTES: Final = 16 * 2**20
-MAX_DEPTH: Final = 64
 
 # UTF-32 comes first: its little-endian mark starts with that of UTF-16.
 _ENCODINGS: Final = (
@@ -39,6 +46,17 @@ def read_bytes(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise InvalidValue(field, name, f"cannot be read: {reason}") from error
+    return _within(max_bytes, field, name, data)
+
+
+def read_argument(field: str, argument: str, *, max_bytes: int = MAX_BYTES) -> bytes:
+    """Read the file that a command-line argument names, or stdin for "-", like `read_bytes`."""
+    if argument != "-":
+        return read_bytes(field, argument, max_bytes=max_bytes)
+    return _within(max_bytes, field, argument, sys.stdin.buffer.read(max_bytes + 1))
+
+
+def _within(max_bytes: int, field: str, name: str, data: bytes) -> bytes:
     if len(data) > max_bytes:
         raise InvalidValue(field, name, f"is larger than {max_bytes} bytes")
     return data
@@ -66,16 +84,18 @@ def decode_text(field: str, data: bytes, *, source: str) -> str:
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
-def parse_json(field: str, text: str, *, source: str | None = None) -> Any:
-    """Parse JSON nested at most `MAX_DEPTH` levels deep.
+def parse_json(
+    field: str, text: str, *, source: str | None = None, max_items: int = MAX_JSON_ITEMS
+) -> Any:
+    """Parse JSON within the limits of `document_limits`.
 
     Raises InvalidValue, which shows `source` (a file name) instead of the text if given.
     """
-    return _parse(field, text, source, "JSON", json.loads)
+    return _parse(field, text, source, "JSON", json.loads, partial(json_excess, limit=max_items))
 
 
 def parse_json_with_repeats(
-    field: str, text: str, *, source: str | None = None
+    field: str, text: str, *, source: str | None = None, max_items: int = MAX_JSON_ITEMS
 ) -> tuple[Any, list[str]]:
     """Parse JSON like `parse_json`, and also return the keys that are duplicated in an object.
 
@@ -91,13 +111,16 @@ def parse_json_with_repeats(
             found[key] = value
         return found
 
-    content = _parse(field, text, source, "JSON", partial(json.loads, object_pairs_hook=to_dict))
+    loads = partial(json.loads, object_pairs_hook=to_dict)
+    content = _parse(field, text, source, "JSON", loads, partial(json_excess, limit=max_items))
     return content, list(repeated)
 
 
-def parse_strict_json(field: str, text: str, *, source: str) -> Any:
+def parse_strict_json(
+    field: str, text: str, *, source: str, max_items: int = MAX_JSON_ITEMS
+) -> Any:
     """Parse JSON like `parse_json`, but refuse a repeated key instead of dropping a value."""
-    content, repeated = parse_json_with_repeats(field, text, source=source)
+    content, repeated = parse_json_with_repeats(field, text, source=source, max_items=max_items)
     if repeated:
         raise InvalidValue(field, source, f"has the key {repeated[0]!r} twice")
     return content
@@ -106,43 +129,35 @@ def parse_strict_json(field: str, text: str, *, source: str) -> Any:
 def parse_toml(
     field: str, text: str, *, source: str | None = None, parse_float: Callable[[str], Any] = float
 ) -> dict[str, Any]:
-    """Parse TOML, with the same limit and errors as `parse_json`."""
+    """Parse TOML, with the same kind of limits and errors as `parse_json`."""
     import tomllib
 
-    return dict(
-        _parse(field, text, source, "TOML", partial(tomllib.loads, parse_float=parse_float))
-    )
+    loads = partial(tomllib.loads, parse_float=parse_float)
+    return dict(_parse(field, text, source, "TOML", loads, toml_excess))
 
 
 def _parse(
-    field: str, text: str, source: str | None, language: str, loads: Callable[[str], Any]
+    field: str,
+    text: str,
+    source: str | None,
+    language: str,
+    loads: Callable[[str], Any],
+    excess: Callable[[str], str | None],
 ) -> Any:
+    shown = text if source is None else source
+    if reason := excess(text):
+        raise InvalidValue(field, shown, reason)
     try:
         content = loads(text.removeprefix("\ufeff"))
         _check_depth(content)
     except RecursionError:
-        reason = f"nested more than {MAX_DEPTH} levels deep"
-    except json.JSONDecodeError as error:
-        reason = f"{error}{_json_advice(error)}"
+        raise InvalidValue(field, shown, TOO_DEEP) from None
     except ValueError as error:
-        reason = str(error)
-    else:
-        return content
-    if text.lstrip().startswith("```"):
-        reason += "; remove the Markdown fence (```)"
-    shown = text if source is None else source
-    raise InvalidValue(field, shown, f"is not valid {language}: {reason}")
+        from mesos_py.config.syntax_hints import explain
 
-
-def _json_advice(error: json.JSONDecodeError) -> str:
-    before, rest = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
-    if not before and not rest:
-        return "; it is empty"
-    if rest.startswith(("//", "/*", "#")):
-        return "; JSON has no comments"
-    if before.endswith(",") and rest.startswith(("}", "]")):
-        return "; remove the trailing comma"
-    return ""
+        reason = f"is not valid {language}: {explain(text, error)}"
+        raise InvalidValue(field, shown, reason) from None
+    return content
 
 
 def _check_depth(content: object, depth: int = 1) -> None:

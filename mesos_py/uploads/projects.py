@@ -12,6 +12,8 @@ from typing import Final
 
 import pathspec
 
+from mesos_py.config import textfiles
+from mesos_py.config.document_limits import toml_excess
 from mesos_py.errors import InvalidValue
 from mesos_py.model import project_files
 from mesos_py.model.output_paths import Selection
@@ -60,6 +62,11 @@ def check(field: str, root: Path, *, installs: bool = True) -> bool:
     if _holds_home(root.resolve()):
         reason = "would send your whole home directory; put the project in a folder of its own"
         raise InvalidValue(field, str(root), reason)
+    if installs and os.path.isfile(pyproject := root / PYPROJECT):  # noqa: PTH113
+        # `project_files` also runs inside tasks, where it cannot import these limits.
+        text = textfiles.read_bytes(field, pyproject).decode(errors="replace")
+        if excess := toml_excess(text):
+            raise InvalidValue(field, str(pyproject), excess)
     try:
         return installs and project_files.dependency_file(root) is not None
     except ValueError as error:

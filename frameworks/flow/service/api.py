@@ -91,7 +91,9 @@ def _bind(directory: Path) -> socket.socket:
 
 def _read_job(body: bytes) -> tuple[JobSpec, str]:
     document = decode_text("job", body, source="request")
-    return parse_job(parse_json("job", document, source="request")), document
+    # A job may list a million tasks, so only its size in bytes is limited.
+    content = parse_json("job", document, source="request", max_items=MAX_JOB_BYTES)
+    return parse_job(content), document
 
 
 @web.middleware

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import os
-import sys
 from collections.abc import Collection, Mapping
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -251,12 +250,7 @@ def read_text(file: str, max_bytes: int) -> str:
 
 
 def _read_bytes(file: str, max_bytes: int) -> bytes:
-    if file != "-":
-        return textfiles.read_bytes("FILE", file, max_bytes=max_bytes)
-    data = sys.stdin.buffer.read(max_bytes + 1)
-    if len(data) > max_bytes:
-        raise InvalidValue("FILE", file, f"is larger than {max_bytes} bytes")
-    return data
+    return textfiles.read_argument("FILE", file, max_bytes=max_bytes)
 
 
 def _read_secret(field: str, path: Path) -> bytes | None:

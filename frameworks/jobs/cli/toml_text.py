@@ -19,17 +19,7 @@ _OTHER_FORMATS: Final = (
     (r'(job|variable|locals)\s+("[^"\n]*"\s*)?\{', f"it looks like Nomad's HCL, and {_FIELD_LIST}"),
     (r"---|(- +)?[\w.-]+:(\s|$)", f'it looks like YAML; write name = "web", and {_FIELD_LIST}'),
 )
-# Patterns for common mistakes in a line that has a syntax error, each with a hint.
-_SLIPS: Final = (
-    ("[\u201c\u201d\u2018\u2019]", "use straight quotes instead of typographic ones"),
-    ("[\u00a0\u200b\u202f]", "the line has a non-breaking or invisible space"),
-    (r"^\s*(//|;)", "comments start with #"),
-    (r"^\s*[\w.-]+\s*:", "write key = value instead of key: value"),
-    (r"=\s*(True|False|TRUE|FALSE)\b", "write true and false in lower case"),
-    (r"=\s*\{[^}]*$", "a table in braces must be on one line"),
-    (r'=\s*"[^"]*\\[^"\\]', "text with backslashes needs single quotes"),
-    (r"""=\s*(?!(true|false|[\d._+-]+)\s*([,}#]|$))[^\s"'\[{]""", "text must be in quotes"),
-)
+_DETECT_CHARS: Final = 64 * 1024
 # These tables accept any key, so validation misses a job field that is put in one by mistake.
 _OPEN_TABLES: Final = ("env", "labels", "resources", "require", "avoid", "max_per", "secret_files")
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
@@ -58,18 +48,12 @@ def parse(text: str, source: str) -> Json:
 
 
 def _explained(text: str, reason: str) -> str:
-    lines = text.split("\n")
+    lines = text[:_DETECT_CHARS].split("\n")
     start = "\n".join(each for each in lines if not each.lstrip().startswith(("#", "//"))).lstrip()
     for pattern, advice in _OTHER_FORMATS:
         if re.match(pattern, start):
             return f"is not valid TOML; {advice}"
-    found = re.search(r"at line (\d+)", reason)
-    line = (lines[int(found[1]) - 1] if found else text.rstrip().rpartition("\n")[2])[:1000]
-    if _UNDECODED.search(line.partition("#")[0]):
-        return f"{reason}; save the file as UTF-8"
-    if "overwrite" in reason or "twice" in reason:
-        return f"{reason}; a key or table may appear only once"
-    return next((f"{reason}; {why}" for pattern, why in _SLIPS if re.search(pattern, line)), reason)
+    return reason
 
 
 def _with_text_dates(value: Any, path: str, source: str) -> Any:

@@ -251,6 +251,7 @@ def _reject_job_settings(trace: Trace, options: dict[str, Any], reason: str) -> 
 
 
 def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
+    from master.plans.parser import MAX_BYTES as MAX_PLAN_BYTES
     from master.simulator.cluster import allocator_factory
     from master.simulator.replay.master_flags import parse_master_flags
     from master.simulator.replay.scenario import (
@@ -280,7 +281,7 @@ def _scenarios(trace: Trace, options: dict[str, Any]) -> list[Scenario]:
     sizes = sizes or [default_agents(jobs, each)]
     allocators, plan = list(options["allocator"]), None
     if options["plan"]:
-        plan = read_text("--plan", options["plan"])
+        plan = read_text("--plan", options["plan"], max_bytes=MAX_PLAN_BYTES)
         allocators.append("plan")
     allocators = allocators or ["drf"]
     for name in allocators:

@@ -17,7 +17,7 @@ from fractions import Fraction
 from typing import Any, Final, TypeAlias
 
 from frameworks.jobs.core.spec import cron_spellings
-from mesos_py.config import types
+from mesos_py.config import fields, types
 from mesos_py.errors import InvalidValue
 
 _Rule: TypeAlias = Callable[[object], object]
@@ -50,23 +50,14 @@ class TypedFloat(float):
 # --- Values --------------------------------------------------------------------------------------
 
 
-def _number(value: object) -> object:
-    if not isinstance(value, str) or not re.fullmatch(f"[+-]?{_NUMBER}", value.strip()):
-        return value
-    return float(value) if "." in value else int(value)
+_number: Final = fields.unquote_number
+_boolean: Final = fields.unquote_boolean
 
 
 def _cpus(value: object) -> object:
     if isinstance(value, str) and re.fullmatch("[0-9]{1,15}m", value.strip()):
         return int(value.strip()[:-1]) / 1000
     return _number(value)
-
-
-def _boolean(value: object) -> object:
-    if isinstance(value, str):
-        with contextlib.suppress(ValueError):
-            return types.boolean.parse(value)
-    return value
 
 
 def _text(value: object) -> object:

@@ -160,3 +160,20 @@ def test_plan_diff_lists_changed_values_and_ignores_formatting():
 def test_plan_diff_reports_a_change_in_consumer_order():
     (change,) = diff.compare(load_plan({"a": "", "b": ""}), load_plan({"b": "", "a": ""}))
     assert change.key == "consumer order"
+
+
+def test_quoted_numbers_and_booleans_give_the_same_plan_as_bare_ones():
+    def plan(quote):
+        settings = (
+            "owned = '4', lend = 'true', rank = '2', share_ratio = '1.5', limit = {hosts='3'}"
+        )
+        text = plan_text({"a": settings}, "deadband = '0.1'").replace("schema = 1", "schema = '1'")
+        return parser.load(text.replace("'", quote))
+
+    assert plan('"').consumers == plan("").consumers
+    assert plan('"').rules == plan("").rules
+
+
+def test_non_breaking_space_in_a_plan_is_named():
+    [(code, message)] = problems(plan_text({"a": "owned =\xa04"}))
+    assert (code, "non-breaking" in message) == ("E00", True)

@@ -205,7 +205,7 @@ def test_unknown_option_error_suggests_the_nearest_flag() -> None:
     ("content", "reason"),
     [
         ("[master\n", "not valid TOML"),
-        ("x = " + "[" * 5000, "not valid TOML"),
+        ("x = " + "[" * 5000, "nested more than 64 levels"),
         ("port = 1\n", r"put it under \[master\]"),
         ("[mster]\nport = 1\n", r"did you mean \[master\]"),
         ("[master.port]\nx = 1\n", "must not be of type dict"),

@@ -110,3 +110,9 @@ def test_refusal_for_size_names_the_largest_entries_and_the_remedy(tmp_path):
         InvalidValue, match=r"'z/raw/rows' \(4.*B\), 'a' \(2.*B\)\. .*--upload-exclude"
     ):
         packing.scan([packing.source_of(f"{tmp_path}/.")], (), 1000)
+
+
+def test_pyproject_with_a_long_dotted_key_is_refused(tmp_path):
+    (tmp_path / "pyproject.toml").write_text("a." * 1000 + "a = 1")
+    with pytest.raises(InvalidValue, match=r"pyproject\.toml': is nested more than 64"):
+        projects.check("--project", tmp_path)
