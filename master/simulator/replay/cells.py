@@ -17,7 +17,9 @@ _CLOCK_TIME: Final = re.compile(r"([0-9]{1,7}):([0-5][0-9]):([0-5][0-9](?:\.[0-9
 # Slurm writes longer durations as 2-12:00:00.
 _DAYS_AND_TIME: Final = re.compile(r"([0-9]{1,5})-([01][0-9]|2[0-3]):([0-5][0-9]):([0-5][0-9])")
 _TWO_PART_TIME: Final = re.compile(r"[0-9]+:[0-9]{2}")
-_THOUSANDS: Final = re.compile(r"[1-9][0-9]{0,2}([,'\s][0-9]{3})+([.,][0-9]+)?")
+_THOUSANDS: Final = re.compile(r"[1-9][0-9]{0,2}([,'\u2019\s])[0-9]{3}(\1[0-9]{3})*(\.[0-9]+)?")
+# Locales disagree on whether 3,600 is 3600 or 3.6.
+_ONE_COMMA: Final = re.compile(r"[1-9][0-9]{0,2},[0-9]{3}")
 _NUMBER: Final = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
 # In a file with decimal commas, 4.096 may have a thousands separator.
 _GROUPED: Final = re.compile(r"[1-9][0-9]{0,2}(\.[0-9]{3})+(,[0-9]+)?")
@@ -28,12 +30,18 @@ _BOOLEANS: Final = {"0": False, "false": False, "no": False, "1": True, "true": 
 
 @dataclasses.dataclass
 class Dialect:
-    """How a file writes its values. `dated` collects whether its times are dates or numbers."""
+    """How a file writes its values.
+
+    Attributes:
+        dated: Collects whether the file's times are dates or numbers.
+        comma_note: Says how the first number like 3,600 was read, if the file has one.
+    """
 
     decimal_comma: bool
     dates: DateReader
     factors: Mapping[str, float]
     dated: set[bool] = dataclasses.field(default_factory=set)
+    comma_note: str = ""
 
 
 class Cells:
@@ -60,7 +68,7 @@ class Cells:
     def text(self, field: str) -> str:
         """Return a cell's text, or "" if the cell is marked as unknown.
 
-        A decimal comma is converted to a decimal point.
+        A decimal comma is converted to a decimal point, and thousands separators are removed.
         """
         text = self.raw(field)
         if self._dialect.decimal_comma:
@@ -69,8 +77,10 @@ class Cells:
             text = text.replace(",", ".")
         if not text or _UNKNOWN.fullmatch(text):
             return ""
-        if _THOUSANDS.fullmatch(text):
-            raise self.invalid(field, "must be written without a thousands separator")
+        if grouped := _THOUSANDS.fullmatch(text):
+            text = text.replace(grouped[1], "")
+        if not self._dialect.comma_note and _ONE_COMMA.fullmatch(self.raw(field)):
+            self._dialect.comma_note = f"read numbers such as {self.raw(field)} as {float(text):g}"
         is_plain = self._dialect.factors[field] == 1 or _NUMBER.fullmatch(text)
         if not is_plain and text.lower() not in _NO_LIMIT:
             raise self.invalid(field, "must be a plain number, because its column has a factor")

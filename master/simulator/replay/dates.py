@@ -12,6 +12,19 @@ _LOCAL: Final = re.compile(
     r"(?:,? +([0-9]{1,2}):([0-9]{2})(?::([0-9]{2}))?(?: *([AP])M)?)?",
     re.IGNORECASE,
 )
+_MONTHS: Final = (
+    *("january", "february", "march", "april", "may", "june"),
+    *("july", "august", "september", "october", "november", "december"),
+)
+# 4 Mar 2025, 04-Mar-25 or Tuesday, March 4th, 2025.
+_WEEKDAY: Final = r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? +)?"
+_DAY: Final = r"(?P<day>[0-9]{1,2})(?:st|nd|rd|th|\.)?"
+_MONTH: Final = r"(?P<month>[a-z]{3,9})\.?"
+_YEAR: Final = r"(?P<year>[0-9]{4}|[0-9]{2})(?![0-9:])"
+_WITH_MONTH_NAME: Final = (
+    re.compile(f"{_WEEKDAY}{_DAY}[ /-]{_MONTH},?[ /-]{_YEAR}", re.IGNORECASE),
+    re.compile(f"{_WEEKDAY}{_MONTH} +{_DAY},? {_YEAR}", re.IGNORECASE),
+)
 _EXPECTED: Final = "must be seconds or a date such as 2025-03-01 14:30:00"
 
 
@@ -27,7 +40,7 @@ class DateReader:
 
     def seconds(self, text: str) -> float:
         """Return the Unix time. Raises ValueError with the reason."""
-        match = _LOCAL.fullmatch(text)
+        match = _LOCAL.fullmatch(_with_month_number(text))
         if match and match[2] == "/" and len(match[1]) < 4 and self._ambiguous:
             raise ValueError("may have the day or the month first; save dates as 2025-03-01")
         try:
@@ -48,3 +61,13 @@ class DateReader:
         if match[8]:
             hour = hour % 12 + (12 if match[8].upper() == "P" else 0)
         return datetime(year, month, day, hour, minute, seconds, tzinfo=UTC)
+
+
+def _with_month_number(text: str) -> str:
+    """Rewrite an English date such as "4 Mar 2025 9:00" as "4.3.2025 9:00"."""
+    for pattern in _WITH_MONTH_NAME:
+        if match := pattern.match(text):
+            for number, name in enumerate(_MONTHS, start=1):
+                if name.startswith(match["month"].lower()):
+                    return f"{match['day']}.{number}.{match['year']}{text[match.end() :]}"
+    return text

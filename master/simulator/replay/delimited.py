@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
@@ -22,7 +23,7 @@ _NAMED_DELIMITER: Final = re.compile(r'"?sep=([,;\t|])"?\n', re.IGNORECASE)
 
 def key_of(name: str) -> str:
     """Normalize a column name by lowercasing it and removing word separators."""
-    return re.sub(r"[\s_-]", "", name.lower())
+    return re.sub(r"[\s_-]", "", unicodedata.normalize("NFC", name).lower())
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import gzip
 import re
+import unicodedata
 import zlib
 from collections.abc import Sequence
 from dataclasses import replace
@@ -67,7 +68,8 @@ def _read(path: Path) -> str:
         # Job names and comments can have any encoding. Escape invalid bytes instead of replacing
         # them, so that different role names stay distinct.
         data = data.decode(errors="backslashreplace").encode()
-    return decode_text("TRACE", data, source=str(path))
+    # An accented letter has two encodings, which must not turn one user into two.
+    return unicodedata.normalize("NFC", decode_text("TRACE", data, source=str(path)))
 
 
 def _detect(path: Path, table: Table, *, is_table: bool) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from master.simulator.replay.cells import Cells, Dialect
-from master.simulator.replay.columns import COUNTS, TIMES, Source
+from master.simulator.replay.columns import AMOUNTS, COUNTS, TIMES, Source
 from master.simulator.replay.dates import DateReader
 from master.simulator.replay.delimited import Table
 from master.simulator.replay.trace import MAX_COUNT, RACK, Trace, TraceJob, checked_resources
@@ -49,6 +49,7 @@ class JobRow(Cells):
         is_unknown = not (amounts["cpus"] or amounts["gpus"] or self.text("cpus"))
         if is_unknown or not each or not count:
             raise Skipped("jobs with no or unknown resources")
+        self._check_unknown(amounts, notes)
         if wait_s is not None and wait_s < 0:
             # A negative wait is possible, because local times repeat when daylight saving time
             # ends.
@@ -68,6 +69,16 @@ class JobRow(Cells):
         if (interactive := self.boolean("interactive", default=False)) and is_service:
             raise self.invalid("interactive", "must be false for a service")
         return TraceJob(self.where, *job, *names, is_service, *wishes, interactive)
+
+    def _check_unknown(self, amounts: Mapping[str, float], notes: Counter[str]) -> None:
+        """Refuse or count the unknown amounts of a job, which would otherwise pass for 0."""
+        unknown = [f for f in AMOUNTS if self.has(f) and not amounts[f] and not self.text(f)]
+        if "cpus" in unknown:
+            # CPUs decide most waits, and skipping the row would drop the load on the GPUs.
+            reason = "is unknown, but the job has GPUs; write its CPUs or 0, or remove the row"
+            raise self.invalid("cpus", reason)
+        for field in unknown:
+            notes[f"jobs with an unknown value of {field}, which was taken as 0"] += 1
 
     def _pausable(self, *, is_service: bool) -> bool | None:
         if not self.text("pausable"):
@@ -149,6 +160,8 @@ def add_jobs(
             trace.jobs.append(kind(where, cells, dialect).job(notes))
         except Skipped as reason:
             notes[f"skipped {reason}"] += 1
+    if dialect.comma_note:
+        notes[dialect.comma_note] = 0
     if "submit" not in sources:
         notes["there is no submit column, so jobs are submitted at their start"] = 0
     elif "end" in sources and "start" not in sources:

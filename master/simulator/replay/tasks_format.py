@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import unicodedata
 from dataclasses import replace
 from typing import Any
 
@@ -45,7 +46,8 @@ def read_tasks(name: str, text: str) -> Trace:
             continue
         start_s = checked_seconds(f"{where}: launched", entry["launched"])
         role = check_role(f"{where}: role", str(entry.get("role") or "*"))
-        job = TraceJob(where, role, start_s, 0.0, each, user=str(entry.get("user") or ""))
+        user = unicodedata.normalize("NFC", str(entry.get("user") or ""))
+        job = TraceJob(where, role, start_s, 0.0, each, user=user)
         if entry["ended"] is None:
             unfinished.append(job)
         else:

@@ -156,8 +156,7 @@ def test_trace_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
 @pytest.mark.parametrize(
     ("value", "reason"),
     [
-        ("1,500", "without a thousands separator"),
-        ("1\xa0500", "without a thousands separator"),
+        ("1,50", "must be seconds"),
         ("1:30", "may be hours or minutes"),
         ("soon", "or empty for no limit"),
     ],
@@ -371,3 +370,55 @@ def test_html_report_embeds_its_plots_and_escapes_trace_text(replay, tmp_path):
 @pytest.mark.parametrize(("name", "message"), [("trace", "overwrite"), ("no/r.html", "folder")])
 def test_unusable_report_path_is_rejected(replay, tmp_path, name, message):
     assert message in replay(CSV, "--html", str(tmp_path / name), code=2)
+
+
+@pytest.mark.parametrize("cell", ["", "NaN", "n/a"])
+def test_gpu_job_with_unknown_cpus_is_refused(write, cell):
+    with pytest.raises(InvalidValue, match=r"line 3: cpus: .*is unknown, but the job has GPUs"):
+        read_trace(write(f"submit,duration,cpus,gpus\n0,60,0,1\n0,60,{cell},1\n"))
+
+
+def test_unknown_gpus_and_memory_count_as_zero_with_a_note(write):
+    trace = read_trace(write("submit,duration,cpus,gpus,mem\n0,60,1,NaN,\n0,60,1,0,n/a\n"))
+    assert [job.each for job in trace.jobs] == [Resources.of(cpus=1)] * 2
+    assert trace.note_lines() == [
+        "jobs with an unknown value of gpus, which was taken as 0: 1",
+        "jobs with an unknown value of mem, which was taken as 0: 2",
+    ]
+
+
+def test_composed_and_decomposed_accents_name_one_user(write):
+    rows = "submit,duration,cpus,user\n0,1,1,Ren\u00e9\n0,1,1,Rene\u0301\n"
+    task = {"launched": 0, "ended": 1, "resources": {"cpus": 1}, "user": "Rene\u0301"}
+    jobs = read_trace(write(rows)).jobs + read_trace(write(json.dumps([task]))).jobs
+    assert [job.user for job in jobs] == ["Ren\u00e9"] * 3
+
+
+@pytest.mark.parametrize(
+    ("date", "hour"),
+    [
+        ("4 Mar 2025", 0),
+        ("04-MAR-25 09:00", 9),
+        ("4 March 2025 13:00:00", 13),
+        ("Tuesday, March 4th, 2025, 1:00 PM", 13),
+    ],
+)
+def test_date_with_a_month_name_is_read(write, date, hour):
+    trace = read_trace(write(f'submit,duration,cpus\n2025-03-01,1,1\n"{date}",1,1\n'))
+    assert trace.jobs[1].submit_s == (3 * 24 + hour) * 3600
+
+
+@pytest.mark.parametrize(
+    ("delimiter", "cell", "seconds", "notes"),
+    [
+        (",", '"3,600"', 3600, ["read numbers such as 3,600 as 3600"]),
+        (";", "3,600", 3.6, ["read numbers such as 3,600 as 3.6"]),
+        ("\t", "1,003,600.5", 1_003_600.5, []),
+        (";", "3\xa0600,5", 3600.5, []),
+        (",", "3'600", 3600, []),
+    ],
+)
+def test_thousands_separator_is_read_and_noted_if_ambiguous(write, delimiter, cell, seconds, notes):
+    text = "submit,duration,cpus\n0,{},1\n".replace(",", delimiter).format(cell)
+    trace = read_trace(write(text))
+    assert (trace.jobs[0].duration_s, trace.note_lines()) == (seconds, notes)
