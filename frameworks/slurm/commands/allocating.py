@@ -19,6 +19,7 @@ from frameworks.slurm.core import environment, jobs, values
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
+from frameworks.slurm.core.text import one_line
 from mesos_py.cli import process
 from mesos_py.errors import MesosPyError
 
@@ -48,7 +49,7 @@ class Held(NamedTuple):
 def say(command: str, options: Options, text: str) -> None:
     """Print a message about the job's progress, unless `--quiet` is set."""
     if "quiet" not in options:
-        sys.stderr.write(f"{command}: {text}\n")
+        sys.stderr.write(f"{command}: {one_line(text)}\n")
 
 
 @contextlib.contextmanager
@@ -80,7 +81,9 @@ def _warn(command: str, number: int) -> None:
                 return
             if record.message not in ("", shown):
                 # The terminal may be in raw mode.
-                sys.stderr.write(f"{command}: warning: job {number}: {record.message}\r\n")
+                sys.stderr.write(
+                    f"{command}: warning: job {number}: {one_line(record.message)}\r\n"
+                )
             shown = record.message
 
 

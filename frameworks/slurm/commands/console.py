@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from frameworks.slurm.core.text import one_line
 from frameworks.slurm.node.host import write_all
 
 if TYPE_CHECKING:
@@ -40,4 +41,4 @@ def iterate(command: str, read: Callable[[], Table], interval_s: int) -> None:
 
 def complain(command: str, text: str, level: str = "error") -> None:
     """Print an error or a warning."""
-    write_all(2, f"{command}: {level}: {text}\n".encode(errors="replace"))
+    write_all(2, f"{command}: {level}: {one_line(text)}\n".encode(errors="replace"))

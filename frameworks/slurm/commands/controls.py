@@ -14,6 +14,7 @@ from frameworks.slurm.core import batch, job_ids, ranges, signals, values
 from frameworks.slurm.core.dates import parse_begin
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
+from frameworks.slurm.core.text import printable
 
 VERBS = ("hold", "uhold", "release", "top", "requeue", "update")
 _FIELDS = ("TimeLimit", "StartTime", "JobName", "Nice", "Dependency", "ArrayTaskThrottle")
@@ -124,7 +125,7 @@ def _changes(client: JobClient, fields: Options, job: Submission) -> dict[str, A
         raise SlurmError("an array with several nodes keeps its JobName and ArrayTaskThrottle")
     changes: dict[str, Any] = {"job": {}}
     if "jobname" in fields:
-        changes["name"] = batch.printable(fields["jobname"])
+        changes["name"] = printable(fields["jobname"])
     if "nice" in fields:
         changes["nice"] = values.number(fields, "nice", 100)
     if "dependency" in fields:

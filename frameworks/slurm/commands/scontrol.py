@@ -14,6 +14,7 @@ from frameworks.slurm.core.dates import date_text
 from frameworks.slurm.core.environment import CLUSTER
 from frameworks.slurm.core.errors import SlurmError, UnknownJob
 from frameworks.slurm.core.options import Options, Parser
+from frameworks.slurm.core.text import one_line
 
 PARSER = Parser("o,oneliner d,details a,all M,clusters= h,help")
 USAGE = (
@@ -97,7 +98,7 @@ def _show(options: Options, what: str, names: str) -> list[str]:
     }
     if entity not in known:
         raise SlurmError(f"'show {f'{what} {names}'.strip()}' is not supported by mesos-py")
-    blocks = known[entity](names)
+    blocks = [list(map(one_line, block)) for block in known[entity](names)]
     return [" ".join(b) if "oneliner" in options else "\n   ".join(b) + "\n" for b in blocks]
 
 

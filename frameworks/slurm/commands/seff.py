@@ -8,6 +8,7 @@ from frameworks.slurm.commands.console import show
 from frameworks.slurm.core import job_ids, jobs, usage
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, Parser
+from frameworks.slurm.core.text import one_line
 
 PARSER = Parser("h,help")
 USAGE = "JOB_ID"
@@ -24,5 +25,5 @@ def run(options: Options, operands: list[str]) -> int:
         group = grp.getgrgid(pwd.getpwnam(found[0].submission.user).pw_gid).gr_name
     except KeyError:
         group = ""
-    show(usage.efficiency(found[0], group))
+    show(list(map(one_line, usage.efficiency(found[0], group))))
     return 0

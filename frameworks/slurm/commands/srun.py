@@ -19,7 +19,9 @@ USAGE = "[OPTIONS] COMMAND [ARGUMENTS]"
 def _run_in_new_job(options: Options, argv: list[str], own: Variables) -> int:
     from frameworks.slurm.commands import allocating, outside, submitting
 
-    options["job-name"] = options.get("job-name") or os.path.basename(argv[0])
+    # Other users see the name, and a command that was quoted by mistake includes its arguments.
+    program = argv[0].partition(" ")[0].partition("=")[0]
+    options["job-name"] = options.get("job-name") or os.path.basename(program) or "srun"
     of_step = {name: value for name, value in options.items() if name in job_options.OF_STEP}
     of_step["owns-job"] = ""
     if "test-only" in options:

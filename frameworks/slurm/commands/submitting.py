@@ -12,7 +12,7 @@ from typing import Any
 from frameworks.jobs.client import Dependency, JobClient, Receipt
 from frameworks.slurm.commands import cluster, packing
 from frameworks.slurm.commands.console import complain
-from frameworks.slurm.core import batch, environment, job_ids, mail, policies, values
+from frameworks.slurm.core import batch, environment, job_ids, mail, policies, script, values
 from frameworks.slurm.core.dates import parse_begin
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError, invalid
@@ -50,6 +50,7 @@ class Draft:
 
     def __init__(self, client: JobClient, options: Options, own: Variables, command: str) -> None:
         self.client, self._command = client, command
+        batch.check_lengths(options)
         options = options | {"chdir": os.path.abspath(options.get("chdir", "."))}
         start_s = parse_begin("begin", options["begin"], time.time()) if "begin" in options else 0
         if options.get("reservation"):
@@ -78,6 +79,7 @@ class Draft:
             "name_limit": int(batch.is_singleton(options)),
         }
         self._notify, self._warnings = mail.notify_field(options, self.allocation.nodes)
+        self._warnings += values.memory_doubts(options)
         self.numbers: list[int] = []
 
     def test(self) -> int:
@@ -120,6 +122,13 @@ class Draft:
 
     def _submit(self, settings: Variables, details: Variables, **controls: Any) -> Receipt:
         packed = environment.pack(self.settings | settings)
+        script.check_total(
+            {
+                "script": len(self.files.get(environment.SCRIPT_FILE, b"")),
+                "compressed environment": len(self.files[environment.ENVIRONMENT_FILE]),
+                "arguments and options": len(packed),
+            }
+        )
         try:
             receipt = self.client.submit(
                 self._job,

@@ -11,6 +11,7 @@ from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.job_options import MEMORY, ignored, is_exclusive
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION
 from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.text import printable
 
 Outcome = Literal["success", "failure", "any"]
 _OUTCOMES: dict[str, Outcome] = {"afterok": "success", "afternotok": "failure", "afterany": "any"}
@@ -26,6 +27,8 @@ _SHOWN = (
     "partition comment input output error chdir constraint nodelist exclude cpus-per-task array "
     "reservation"
 )
+# The master stores 32 KB of details, which also hold the script's path and a few other values.
+MAX_SHOWN_BYTES = 30 * 1024
 _FOR_LAUNCHER = ("input", "output", "error", "chdir")
 _COPIED = (
     "cpus-per-task ntasks-per-node ntasks-per-gpu cpus-per-gpu gpus gpus-per-node gpus-per-task "
@@ -33,9 +36,14 @@ _COPIED = (
 )
 
 
-def printable(text: str) -> str:
-    """Return text that is valid UTF-8 and cannot break a line of a listing."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else "?" for c in text)
+def check_lengths(options: Options) -> None:
+    """Raise SlurmError, naming the longest option, if the values are too long to store."""
+    sizes = {n: len(printable(options[n]).encode()) for n in _SHOWN.split() if n in options}
+    if sum(sizes.values()) > MAX_SHOWN_BYTES:
+        longest = max(sizes, key=sizes.__getitem__)
+        reason = f"is too long; a job's options may have {MAX_SHOWN_BYTES // 1024} KB together"
+        advice = ", so write ranges such as 0-19999:2" if longest == "array" else ""
+        raise invalid(longest, options[longest], reason + advice)
 
 
 def dependencies(options: Options) -> list[tuple[Outcome, str]]:

@@ -18,4 +18,5 @@ class OutOfMemory(SlurmError):
 
 def invalid(option: str, value: str, reason: str) -> SlurmError:
     """Return the error for a bad value of a long option."""
-    return SlurmError(f"Invalid --{option} specification {value!r}: {reason}")
+    shown = value if len(value) <= 200 else f"{value[:200]}..."
+    return SlurmError(f"Invalid --{option} specification {shown!r}: {reason}")

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from frameworks.slurm.core import environment, job_options, step_options
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.script import without_here_documents
 from frameworks.slurm.core.steps import Step
 
 _CALL = re.compile(
     r"""(?:[^#"']*?[;&|({])?\s*(?:(?:if|then|else|do|time|exec|\w+=\S*)\s+)*srun\s"""
 )
-_HERE_DOCUMENT = re.compile(r"""<<-? *['"\\]?(\w+)\b(?s:.*?)\n\t*\1$""", re.MULTILINE)
 # These options name the job's hosts or another job, which are unknown at submission.
 _UNKNOWABLE = ("nodelist", "exclude", "jobid")
 
@@ -24,8 +24,7 @@ def refusals(script: str, settings: Variables, mem: float) -> Iterator[str]:
     hosts = [str(node) for node in range(int(settings["SLURM_JOB_NUM_NODES"]))]
     task = {"MESOS_PY_SUBMISSION": "0", "MESOS_PY_INSTANCE": "0"}
     job = environment.of_job(settings, task, hosts) | {"SLURM_JOB_ID": "ID", "mem": f"{mem:.0f}"}
-    # A here-document may be mere text, or the script of another job.
-    number, script = 1, _HERE_DOCUMENT.sub(lambda found: "\n" * found[0].count("\n"), script)
+    number, script = 1, without_here_documents(script)
     for line in re.split(r"(?<!\\)\n", script):
         if "srun" in line and (call := _CALL.match(line[:1000])):
             try:

@@ -23,7 +23,13 @@ def parse_ids(text: str) -> range | list[int]:
         raise invalid("array", text, "must be numbers and ascending ranges, as in 1,5,10-20:2")
     if any(span[-1] >= MAX_ARRAY_SIZE for span in spans):
         raise invalid("array", text, f"task IDs must be below MaxArraySize ({MAX_ARRAY_SIZE})")
-    return spans[0] if len(spans) == 1 else sorted({each for span in spans for each in span})
+    if len(spans) == 1:
+        return spans[0]
+    # Mark whole slices, which stays fast for thousands of overlapping ranges.
+    is_listed = bytearray(max(span[-1] for span in spans) + 1)
+    for span in spans:
+        is_listed[span.start : span.stop : span.step] = b"\1" * len(span)
+    return [each for each, mark in enumerate(is_listed) if mark]
 
 
 def ids_text(ids: range | list[int]) -> str:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.options import Options, items
+from frameworks.slurm.core.text import one_line
 
 _DEFAULT_WIDTH = 20
 
@@ -41,13 +42,13 @@ class Layout(NamedTuple):
         titles = [] if "noheader" in options else [tuple(field.title for field in self.fields)]
         cells = zip(*(map(field.value, rows) for field in self.fields), strict=True)
         body = cells if self.fields else [()] * len(rows)
-        lines = (_one_line(self.template % each) for each in (*titles, *body))
-        return Table(lines, self.fields + sort_keys)
+        return Table(map(self._line, (*titles, *body)), self.fields + sort_keys)
 
-
-def _one_line(text: str) -> str:
-    """Replace line breaks with spaces, so that a job's name or details cannot forge a row."""
-    return text if text.isprintable() else " ".join(text.splitlines())
+    def _line(self, values: tuple[object, ...]) -> str:
+        if (line := self.template % values).isprintable():
+            return line
+        # The template is the viewer's own, so it keeps its tabs and colours.
+        return self.template % tuple(one_line(str(each)) for each in values)
 
 
 def _unknown(_row: object) -> str:
@@ -139,7 +140,7 @@ def columns(text: str, known: Sequence[Column]) -> list[Column]:
 def report(chosen: list[Column], rows: Sequence[object], options: Options) -> Table:
     """Return a table's lines, aligned by default, or delimited with --parsable or --parsable2."""
     header = [] if "noheader" in options else [[each.name for each in chosen]]
-    body = [[_one_line(str(each.value(row))) for each in chosen] for row in rows]
+    body = [[one_line(str(each.value(row))) for each in chosen] for row in rows]
     if "parsable" in options or "parsable2" in options:
         delimiter = options.get("delimiter", "|")
         end = "" if "parsable2" in options else delimiter

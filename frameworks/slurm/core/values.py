@@ -8,6 +8,8 @@ from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.options import Options
 
 _KB = {"K": 1, "M": 2**10, "G": 2**20, "T": 2**30}
+# As in `mesos_py.cli.bare_numbers`, which a job's launcher cannot import.
+_MAX_DOUBTFUL_MB = 64
 
 
 def is_number(text: str) -> bool:
@@ -46,6 +48,15 @@ def megabytes(option: str, text: str) -> int:
     if not (match := re.fullmatch(r"([0-9]{1,15})(?:([KMGT])B?)?", text.upper())):
         raise invalid(option, text, "must be a whole number of MB, or end in K, M, G or T")
     return -(-int(match[1]) * _KB[match[2] or "M"] // 1024)
+
+
+def memory_doubts(options: Options) -> list[str]:
+    """Return a warning for a memory option whose bare number was probably meant as gigabytes."""
+    return [
+        f"--{name}={text} means {text} MB; for gigabytes, write --{name}={text}G"
+        for name in ("mem", "mem-per-cpu", "mem-per-gpu")
+        if is_number(text := options.get(name, "")) and 0 < int(text) <= _MAX_DOUBTFUL_MB
+    ]
 
 
 def size_text(mb: int, unit: str = "") -> str:

@@ -24,10 +24,10 @@ def python_command(module: str) -> list[str]:
     return [sys.executable, "-EPS", "-Xutf8", "-c", code]
 
 
-def read(path: str) -> bytes:
-    """Return the content of a file."""
+def read(path: str, max_bytes: int = -1) -> bytes:
+    """Return the content of a file, or at most its first `max_bytes`."""
     with open(path, "rb") as file:
-        return file.read()
+        return file.read(max_bytes)
 
 
 def write_all(descriptor: int, data: bytes) -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from frameworks.slurm.core import environment, step_options, steps, values
 from frameworks.slurm.core.environment import IN_STEP, Variables
-from frameworks.slurm.core.errors import SlurmError
+from frameworks.slurm.core.errors import SlurmError, invalid
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, limits
 from frameworks.slurm.node.mpi import detection
@@ -24,6 +24,8 @@ from frameworks.slurm.node.streams import Streams
 if TYPE_CHECKING:
     from frameworks.slurm.node.mpi.world import World
 
+_MAX_PROGRAMS_BYTES = 2**20
+
 # A job script may start hundreds of steps at once. Waiting steps poll with backoff, so that the
 # polling does not use up the job's CPUs.
 _FIRST_POLL_S, _LAST_POLL_S = 0.05, 1.0
@@ -32,6 +34,13 @@ _MPI_HINT = (
     "--mpi=pmix for Open MPI or --mpi=pmi2 for MPICH, with its mpirun on PATH. --mpi=none turns "
     "this check off\n"
 )
+
+
+def _read_programs(path: str) -> str:
+    """Return the content of a `--multi-prog` file."""
+    if len(content := host.read(path, _MAX_PROGRAMS_BYTES + 1)) > _MAX_PROGRAMS_BYTES:
+        raise invalid("multi-prog", path, f"is larger than {_MAX_PROGRAMS_BYTES >> 20} MB")
+    return os.fsdecode(content)
 
 
 def run(options: Options, argv: list[str], own: Variables) -> int:
@@ -51,8 +60,7 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
         number, tasks = _admit(step, registry, options, own, stack)
         commands = [argv] * len(tasks)
         if "multi-prog" in options:
-            text = os.fsdecode(host.read(argv[0]))
-            commands = step_options.multi_prog(text, len(tasks), argv[1:])
+            commands = step_options.multi_prog(_read_programs(argv[0]), len(tasks), argv[1:])
         variables = [base | step.variables(number, tasks, rank) for rank in range(len(tasks))]
         path = f"{job.get('commands', os.path.dirname(sys.argv[0]))}:{own.get('PATH', os.defpath)}"
         of_job = _slurm_part(whole) | base | {"PATH": path}

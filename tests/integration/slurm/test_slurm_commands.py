@@ -284,3 +284,25 @@ def test_mail_type_without_a_channel_warns_after_the_job_number(shell):
 
     assert number.isdigit()
     assert warning.startswith("sbatch: warning: --mail-type has no effect: no notification channel")
+
+
+def test_escape_sequence_in_a_failure_message_is_printed_as_text(shell):
+    lines = shell(r"""
+    id=$(sbatch --parsable -W -o $'/missing/\e[2J' job.sh 2>&1 | tee all | sed -n 1p)
+    sacct -XnPj $id -o Reason >>all; scontrol show job $id >>all; grep -F '[2J' all
+    """)
+
+    assert len(lines) >= 3
+    assert all(line.isprintable() and "/missing/?[2J" in line for line in lines)
+
+
+def test_sbatch_accepts_a_script_up_to_its_stated_limit_and_refuses_an_endless_one(shell):
+    accepted, with_environment, *endless = shell("""
+    ulimit -v 524288; script() { echo '#!/bin/sh'; yes '#' | head -c $1; }
+    script 192000 | sbatch --test-only --export=NONE 2>&1
+    script 194550 | sbatch 2>&1 || yes | sbatch 2>&1 || sbatch /dev/zero 2>&1 || true
+    """)
+
+    assert "would be accepted" in accepted
+    assert "The job is larger than 190 KB (script: 190.0 KB" in with_environment
+    assert endless == ["sbatch: error: Batch script is larger than 190 KB; keep data in files"] * 2

@@ -223,3 +223,9 @@ def test_sinfo_gives_reasons_for_withheld_gpus_and_machines_in_maintenance():
     options = sinfo.PARSER.parse(["-hRo", "%N|%G|%E"])[0]
     found = partitions.lines(partitions.with_maintenance(nodes, ["c"]), options, TimeLimits())
     assert found == ["b|gpu:3|1 GPU(s) withheld: Xid 48", "c|(null)|Maintenance"]
+
+
+def test_listings_replace_control_characters_in_values_but_not_in_the_format():
+    odd = [submission(1, Record(0, "pending"), name="a\x1b[2J\u202e")]
+    assert output(squeue, "-ho '%i\t%j'", odd) == ["1\ta?[2J?"]
+    assert output(sacct, "-XnPo jobname", odd) == ["a?[2J?"]

@@ -424,3 +424,34 @@ def test_size_variables_apply_only_to_a_new_job_of_srun():
 def test_export_none_keeps_the_path_of_the_identity_but_no_token():
     own = {"MESOS_PY_IDENTITY": "/home/ann/identity", "MESOS_PY_TOKEN": "t"}
     assert list(environment.select("NONE", own)) == ["MESOS_PY_IDENTITY"]
+
+
+@pytest.mark.parametrize(
+    ("body", "warnings"),
+    [
+        ("#SBATCH -n1\n# SBATCH -n2\n##SBATCH -n3\ntrue", []),
+        ("sbatch <<'END'\n#!/bin/sh\n#SBATCH -n1\nEND", []),
+        ("cat <<A\nA\necho $((1<<B))\n#SBATCH -n1", ["line 5 is ignored; move it above"]),
+        ("set -e\n#SBATCH -n1\n#SBATCH -c2", ["line 3 and 1 more is ignored; .* on line 2"]),
+        (" #SBATCH -n1\n#sbatch -c2", ["line 2 and 1 more is ignored; start the line"]),
+    ],
+)
+def test_directive_without_effect_gets_a_warning(body, warnings):
+    found = script.ignored_directives(f"#!/bin/sh\n{body}\n".encode())
+    assert all(re.search(*pair) for pair in zip(warnings, found, strict=True))
+
+
+def test_array_list_that_is_too_long_is_refused_by_name():
+    ids = ",".join(map(str, range(20_000)))
+    with pytest.raises(SlurmError, match=r"--array specification '.{200}\.\.\.': .* write ranges"):
+        batch.check_lengths({"array": ids, "comment": "short"})
+
+
+def test_overlapping_array_ranges_give_each_id_once():
+    assert ranges.parse_ids("8,0-7:3,2-4,3") == [0, 2, 3, 4, 6, 8]
+
+
+@pytest.mark.parametrize(("size", "count"), [("8", 1), ("64", 1), ("8G", 0), ("500", 0), ("0", 0)])
+def test_small_memory_without_a_unit_gets_a_warning(size, count):
+    warning = f"--mem={size} means {size} MB; for gigabytes, write --mem={size}G"
+    assert values.memory_doubts({"mem": size}) == [warning] * count
