@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from mesos_py.base import master_address
 from mesos_py.base.backoff import ELECTION_TIMEOUT_S
-from mesos_py.cli import process
+from mesos_py.cli import bare_numbers, process
 from mesos_py.config import textfiles
 from mesos_py.config.types import Kind, duration_s, resource_size, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
@@ -37,23 +37,34 @@ else:  # Not generic in older versions of click.
 
 
 class KindType(_ParamType):
-    """An adapter that exposes a daemon flag type (`Kind`) as a click parameter type."""
+    """An adapter that exposes a daemon flag type (`Kind`) as a click parameter type.
 
-    def __init__(self, kind: Kind[Any]) -> None:
+    `note` may comment on a valid value as it was typed.
+    """
+
+    def __init__(
+        self,
+        kind: Kind[Any],
+        note: Callable[[click.Context, click.Parameter, object], object] | None = None,
+    ) -> None:
         self.name = kind.metavar
-        self._kind = kind
+        self._kind, self._note = kind, note
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         try:
-            return self._kind.read(value)
+            result = self._kind.read(value)
         except InvalidValue as error:
             self.fail(f"{value!r} {error.reason}", param, ctx)
         except ValueError as error:
             self.fail(f"{value!r} {self._kind.explain(error)}", param, ctx)
+        if self._note and ctx and param:
+            self._note(ctx, param, value)
+        return result
 
 
 DURATION: Final = KindType(duration_s)
-MEGABYTES: Final = KindType(resource_size)
+TIME_LIMIT: Final = KindType(duration_s, bare_numbers.note_time_limit)
+MEGABYTES: Final = KindType(resource_size, bare_numbers.note_size)
 SIZE: Final = KindType(size_bytes)
 
 

@@ -8,9 +8,14 @@ from typing import Any, Final
 import click
 
 from mesos_py.base.state_directories import old_or_new_state_directory
+from mesos_py.cli.bare_numbers import note_size, note_time_limit
 from mesos_py.cli.commands.tasks.run import command as run_command
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
-from mesos_py.cli.options import DURATION, master_option, role_option
+from mesos_py.cli.options import (
+    DURATION,
+    master_option,
+    role_option,
+)
 from mesos_py.cli.running.detach_options import DETACH_OPTIONS
 from mesos_py.cli.running.gang_options import TOGETHER_OPTIONS
 from mesos_py.cli.running.help import SECTIONS as RUN_SECTIONS
@@ -170,9 +175,14 @@ def serve(master: str | None, **options: Any) -> None:
 @click.option("-n", "--instances", type=int, metavar="N", help="Number of tasks.  [default: 1]")
 @click.option("--cpus", type=float, help="CPU cores per task.  [default: 1]")
 @click.option(
-    "--mem", metavar="SIZE", help="Memory per task in MB, or with a unit.  [default: 128]"
+    "--mem",
+    callback=note_size,
+    metavar="SIZE",
+    help="Memory per task in MB, or with a unit.  [default: 128]",
 )
-@click.option("--disk", metavar="SIZE", help="Disk per task in MB, or with a unit.")
+@click.option(
+    "--disk", callback=note_size, metavar="SIZE", help="Disk per task in MB, or with a unit."
+)
 @click.option("--gpus", metavar="[MODEL:]N", help="GPUs per task, which raise the defaults above.")
 @click.option("--name", help="Job name.  [default: the program name]")
 @click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
@@ -182,6 +192,7 @@ def serve(master: str | None, **options: Any) -> None:
 @click.option("--retry", "retries", type=int, metavar="N", help="Retries for each failed task.")
 @click.option(
     "--time-limit",
+    callback=note_time_limit,
     metavar="DURATION",
     help="Kill a task that has run this long. Such tasks can use resources held for larger ones.",
 )

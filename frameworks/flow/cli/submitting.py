@@ -11,7 +11,7 @@ import click
 
 from frameworks.flow.service.client import MAX_JOB_BYTES, JobRefused, QueueClient
 from mesos_py.cli.env_option import variables_of
-from mesos_py.cli.running.spec_options import default_name
+from mesos_py.cli.running.default_names import default_name
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, Unavailable
 
@@ -91,7 +91,7 @@ def _read_file(path: str) -> dict[str, Any]:
     text = textfiles.read_text("--file", path, max_bytes=MAX_JOB_BYTES)
     if not (path.lower().endswith(".json") or text.lstrip().startswith("{")):
         return textfiles.parse_toml("--file", text, source=path)
-    content = textfiles.parse_strict_json("--file", text, source=path)
+    content = textfiles.parse_strict_json("--file", text, source=path, max_items=MAX_JOB_BYTES)
     if not isinstance(content, dict):
         raise InvalidValue("--file", path, "must contain a JSON object")
     return content

@@ -28,17 +28,21 @@ def connect(master: str | None, timeout_s: float, *, polls: bool = False) -> Ite
     from frameworks.jobs.client import JobClient
     from mesos_py.base.backoff import ELECTION_TIMEOUT_S
 
-    ctx = click.get_current_context(silent=True)
-    waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
     # An explicit --timeout limits the retries but does not disable them. Even a healthy job
     # scheduler can ask the client to retry, for example while it loads the agents for a dry run.
-    election_s = 0.0 if polls else ELECTION_TIMEOUT_S if waits else timeout_s
+    election_s = 0.0 if polls else timeout_s if has_timeout() else ELECTION_TIMEOUT_S
     with (
         contextlib.nullcontext() if polls else naming_the_default(master),
         JobClient(master or None, timeout_s=timeout_s, election_timeout_s=election_s) as client,
     ):
         process.resume_gc()
         yield client
+
+
+def has_timeout() -> bool:
+    """Return whether the time for a request comes from somewhere other than --timeout's default."""
+    ctx = click.get_current_context(silent=True)
+    return ctx is None or ctx.get_parameter_source("timeout_s") is not ParameterSource.DEFAULT
 
 
 def complete_name(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:

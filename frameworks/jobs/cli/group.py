@@ -40,7 +40,7 @@ if_version_option: Final = click.option(
 @click.group(
     cls=SectionedGroup,
     sections={
-        "Any job": "apply status logs start stop delete history exec signal",
+        "Any job": "apply list status logs start stop delete history exec signal",
         "Services": "endpoints scale restart promote rollback",
         "Submissions": "submit submissions wait cancel requeue",
         "Queue": "hold release defer front extend",
@@ -192,6 +192,25 @@ def import_(
     return importing.run(file, source, drop, output, force)
 
 
+@command.command("list")
+@with_session
+def list_(session: Session) -> None:
+    """List jobs, like `status` without a name.
+
+    \b
+    Examples:
+      mesos-py job list
+    """
+    _show_jobs(session)
+
+
+def _show_jobs(session: Session) -> None:
+    jobs = session.client.request("GET", "/jobs")
+    session.show(jobs, display.show_jobs)
+    if not session.as_json:
+        tables.mention_queue(session.client, jobs)
+
+
 @command.command()
 @optional_name_argument
 @click.option(
@@ -211,10 +230,7 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
     if name is None:
         if session.wait or limit is not None:
             raise click.UsageError(f"{'--wait' if session.wait else '--limit'} requires NAME")
-        jobs = client.request("GET", "/jobs")
-        session.show(jobs, display.show_jobs)
-        if not session.as_json:
-            tables.mention_queue(client, jobs)
+        _show_jobs(session)
         return code
     found = targets.resolve(client, name)
     if found.match != "job" and found.number is not None:

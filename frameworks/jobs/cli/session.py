@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import click
 
 from frameworks.jobs.cli import display, waiting
-from frameworks.jobs.cli.connection import connect
+from frameworks.jobs.cli.connection import connect, has_timeout
 from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
@@ -105,6 +105,8 @@ def with_session(function: _Command) -> _Command:
     def run(master: str | None, timeout_s: float, as_json: bool, **options: Any) -> int | None:
         limit_s, if_version = options.pop("wait_timeout_s", None), options.pop("if_version", None)
         wait = options.pop("wait", False) or limit_s is not None
+        if wait and limit_s is None and has_timeout():
+            display.say("note: --timeout limits each request; to limit --wait, use --wait-timeout")
         with connect(master, timeout_s) as client, connect(master, timeout_s, polls=True) as poller:
             shared = as_json, wait, limit_s, if_version, master, timeout_s
             return function(Session(client, poller, *shared), **options)

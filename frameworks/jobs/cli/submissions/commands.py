@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from frameworks.jobs.cli import display, live_usage
+from frameworks.jobs.cli.connection import has_timeout
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import results, tables, targets
 from frameworks.jobs.cli.submissions.targets import Target
@@ -137,7 +138,10 @@ def wait(session: Session, numbers: tuple[str, ...]) -> int:
       mesos-py job wait 41 42
 
     Exits with code 1 unless all have succeeded. An outage of the master does not end the wait.
+    If you give --timeout, it also sets --wait-timeout.
     """
+    if session.wait_timeout_s is None and has_timeout():
+        session = session._replace(wait_timeout_s=session.timeout_s)
     return _finish(
         session, [targets.find(session.client, each) for each in numbers], {}, waits=True
     )

@@ -12,7 +12,7 @@ from frameworks.jobs.cli import display
 from frameworks.jobs.cli.session import Session, with_session
 from frameworks.jobs.cli.submissions import targets
 from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.options import DURATION, open_master
+from mesos_py.cli.options import TIME_LIMIT, open_master
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import start_time
 from mesos_py.cli.work import require_certain
@@ -112,7 +112,7 @@ def _control(
 
 @click.command()
 @click.argument("work", metavar="NUMBER|NAME")
-@click.argument("seconds", metavar="DURATION", type=DURATION)
+@click.argument("seconds", metavar="DURATION", type=TIME_LIMIT)
 @click.option(
     "--force",
     is_flag=True,

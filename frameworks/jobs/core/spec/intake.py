@@ -15,6 +15,7 @@ from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
 from mesos_py.errors import InvalidValue
+from mesos_py.model import argument_size
 from mesos_py.model.minimum_size import rounding_notes
 
 # Maps a mistaken field name to the correct field. Covers the names that other schedulers use, and
@@ -83,7 +84,20 @@ def read(given: object) -> Definition:
     except InvalidValue as error:
         raise InvalidValue(error.field, error.value, _reason(error)) from None
     images.check(document)
+    _check_argument_sizes(document)
     return Definition(document, spec, warnings)
+
+
+def _check_argument_sizes(document: Mapping[str, Any]) -> None:
+    tables = {"": document, "health.": document.get("health", {})}
+    for key in ("setup", "sidecars"):
+        tables |= {f"{key}[{n}].": each for n, each in enumerate(document.get(key, ()))}
+    for prefix, table in tables.items():
+        command = table.get("command", ())
+        for word in [command] if isinstance(command, str) else command:
+            argument_size.check(f"{prefix}command", word)
+        for name, value in table.get("env", {}).items():
+            argument_size.check(f"{prefix}env.{name}", f"{name}={value}")
 
 
 def _reason(error: InvalidValue) -> str:

@@ -14,6 +14,7 @@ from mesos_py.base.local_hosts import agent_names
 from mesos_py.cli import completers, output
 from mesos_py.cli.options import (
     DURATION,
+    TIME_LIMIT,
     json_option,
     master_option,
     naming_the_default,
@@ -161,10 +162,10 @@ def _percent(fraction: float | None) -> str:
 )
 @click.option(
     "--default-time-limit",
-    type=DURATION,
+    type=TIME_LIMIT,
     help="Time limit of batch work that sets none.  [default: the maximum]",
 )
-@click.option("--max-time-limit", type=DURATION, help="Longest time limit of batch work.")
+@click.option("--max-time-limit", type=TIME_LIMIT, help="Longest time limit of batch work.")
 @click.option(
     "--max-gpu-idle",
     type=DURATION,

@@ -9,15 +9,18 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from mesos_py.cli import process
+from mesos_py.cli.bare_numbers import note_size
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import (
     DURATION,
+    TIME_LIMIT,
     master_option,
     naming_the_default,
     priority_option,
     role_option,
 )
 from mesos_py.cli.running import local_files, stdio_options
+from mesos_py.cli.running.command_line import RunCommand
 from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
@@ -37,7 +40,6 @@ from mesos_py.cli.running.stop_options import stop_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
 from mesos_py.cli.uri_option import uri_of
-from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -68,7 +70,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 
 
 @click.command(
-    cls=SectionedCommand,
+    cls=RunCommand,
     sections=SECTIONS,
     epilog=SIMILAR_OPTIONS,
     short_help=SUMMARIES["run"],
@@ -93,6 +95,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 @click.option("--cpus", type=float, default=1, show_default=True, help="CPU cores per instance.")
 @click.option(
     "--mem",
+    callback=note_size,
     metavar="SIZE",
     default="128",
     show_default=True,
@@ -100,6 +103,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 )
 @click.option(
     "--disk",
+    callback=note_size,
     metavar="SIZE",
     default="0",
     help="Disk per instance in MB, or with a unit such as 2GB.",
@@ -276,7 +280,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 @click.option(
     "--time-limit",
     "time_limit_s",
-    type=DURATION,
+    type=TIME_LIMIT,
     help="Stop an instance that has run this long, with code 124. Instances with a limit can use "
     "resources that are booked for a later start. With 10m or less, they can borrow CPUs.",
 )
@@ -325,7 +329,14 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
     help="Give the command pipes instead of log files, which `> /dev/stdout` would truncate.  "
     "[default: if COMMAND names /dev/stdout or /dev/stderr]",
 )
-@click.option("-q", "--quiet", is_flag=True, help="Print no messages, except about missing output.")
+# Eager, because other options print notes while they are parsed.
+@click.option(
+    "-q",
+    "--quiet",
+    is_flag=True,
+    is_eager=True,
+    help="Print no messages, except about missing output.",
+)
 @click.argument(
     "command", nargs=-1, type=click.UNPROCESSED, callback=stdio_options.command_or_shell
 )

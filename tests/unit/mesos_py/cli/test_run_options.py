@@ -354,3 +354,50 @@ def test_priority_out_of_range_is_named_in_the_error(value):
 
 def test_run_uses_the_share_of_the_user_that_its_tasks_run_as():
     assert settings("--user", "ada", "true").framework.user == "ada"
+
+
+@pytest.mark.parametrize(
+    ("line", "note"),
+    [
+        ("--mem 8 true", "--mem 8 means 8 MB; for gigabytes, write 8GB"),
+        ("--disk 20 true", "--disk 20 means 20 MB; for gigabytes, write 20GB"),
+        ("--time-limit 60 true", "--time-limit 60 means 60 seconds; for minutes, write 60m"),
+        ("echo hi --mem 2GB --cpus=2", "passing --mem, --cpus to the program"),
+    ],
+)
+def test_likely_mistake_gets_a_note_unless_quiet(capsys, line, note):
+    parsed(*line.split())
+    assert capsys.readouterr().err.startswith(f"mesos-py: note: {note}")
+    parsed("-q", *line.split())
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "true",
+        "--mem 8MB --disk 0 --time-limit 60s true",
+        "--mem 512 true",
+        "-- echo --mem 2GB",
+        "--gpus 2 train --gpus 2 --name x",
+    ],
+)
+def test_unambiguous_command_line_gets_no_note(capsys, line):
+    parsed(*line.split())
+    assert capsys.readouterr().err == ""
+
+
+def test_numbers_without_a_unit_stay_megabytes_and_seconds():
+    made = spec("--mem", "8", "--time-limit", "60", "true")
+    assert (made.each.scalar("mem"), made.time_limit_s) == (8, 60)
+
+
+def test_shell_command_that_linux_cannot_pass_is_refused():
+    with pytest.raises(InvalidValue, match=r"COMMAND: .*at most 131071 bytes"):
+        parsed("--shell", "x" * 65_535, "x" * 65_536)
+
+
+@pytest.mark.parametrize("name", ["a\u202eb", "a\x1b[2J"])
+def test_run_name_with_a_control_character_is_refused(name):
+    with pytest.raises(InvalidValue, match="--name"):
+        parsed("--name", name, "true")

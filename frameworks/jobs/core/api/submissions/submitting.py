@@ -168,7 +168,7 @@ def _record(
 
 def name_of(value: object) -> str:
     """Validate a submission's name."""
-    if len(name := fields.name("name", value)) > MAX_NAME:
+    if len(name := fields.new_name("name", value)) > MAX_NAME:
         raise InvalidValue("name", name, f"must have at most {MAX_NAME} characters")
     return name
 

@@ -182,3 +182,40 @@ def test_failed_cancel_says_what_to_write(cli, apply, line, code, advice):
     ended = cli(*line.split())
     assert ended.code == code
     assert advice in ended.err
+
+
+def test_timeout_ends_job_wait(cli, submit):
+    submit()
+    assert cli("job", "wait", "1", "--timeout", "1ms").code == 124
+
+
+def test_timeout_with_the_wait_option_gets_a_note(cli, submit):
+    submit()
+    assert "use --wait-timeout" in cli("job", "requeue", "9", "--wait", "--timeout", "1s").err
+    assert "use --wait-timeout" not in cli("job", "requeue", "9", "--wait").err
+
+
+def test_job_list_equals_status_without_a_name(cli, apply):
+    apply()
+    listing = cli("job", "list")
+    assert (listing.table[1][0], listing.out) == ("a", cli("job", "status").out)
+
+
+@pytest.mark.parametrize(
+    ("fields", "field"),
+    [
+        ("command = '{}'", "command"),
+        ("command = ['echo', '{}']", "command"),
+        ("command = 'true'\nenv.A = '{}'", "env.A"),
+        ("command = 'true'\nsetup = [{{ name = 's', command = '{}' }}]", "setup[0].command"),
+    ],
+)
+def test_submit_refuses_text_that_linux_cannot_pass_to_a_program(cli, fields, field):
+    Path("big.toml").write_text(fields.format("é" * 65_536), "utf-8")
+    ended = cli("job", "submit", "big.toml")
+    assert (ended.code, f"error: {field}: '13107" in ended.err) == (2, True)
+
+
+def test_submit_refuses_a_name_that_reverses_text_but_accepts_other_scripts(submit):
+    assert "must not contain U+202E" in submit(fields=r'name = "a\u202Eb"').err
+    assert submit(fields=r'name = "\u0645\u06CC\u200C\u0634\u0648\u062F"').code == 0
