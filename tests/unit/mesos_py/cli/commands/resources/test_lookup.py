@@ -286,7 +286,7 @@ MAKE = ("volume", "create", "host0", "--role", "ads", "--id", "v1", "--path", "d
 
 def test_volume_create_uses_the_matching_disk_reservation(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2, disk=128))
-    ended = cli(*MAKE, "--disk", 64, "--principal", "carol")
+    ended = cli(*MAKE, "--disk", "64MB", "--principal", "carol")
     assert (ended.code, ended.err) == (0, "")
     assert ended.out == ordered(f"create volume v1 for ads, 64 MB, on {NODE}")
     kind, fields = asked(master)
