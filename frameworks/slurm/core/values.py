@@ -52,6 +52,9 @@ def megabytes(option: str, text: str) -> int:
 
 def memory_doubts(options: Options) -> list[str]:
     """Return a warning for a memory option whose bare number was probably meant as gigabytes."""
+    if "parsable" in options:
+        # Snakemake gives sizes in MB without a unit, and reads stderr together with the job number.
+        return []
     return [
         f"--{name}={text} means {text} MB; for gigabytes, write --{name}={text}G"
         for name in ("mem", "mem-per-cpu", "mem-per-gpu")

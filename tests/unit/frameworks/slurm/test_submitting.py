@@ -455,3 +455,4 @@ def test_overlapping_array_ranges_give_each_id_once():
 def test_small_memory_without_a_unit_gets_a_warning(size, count):
     warning = f"--mem={size} means {size} MB; for gigabytes, write --mem={size}G"
     assert values.memory_doubts({"mem": size}) == [warning] * count
+    assert values.memory_doubts({"mem": size, "parsable": ""}) == []
