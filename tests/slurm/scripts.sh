@@ -58,7 +58,8 @@ printf '#!/bin/bash -e\necho before\nfalse\necho after\n' > job.sh
 run job.sh
 
 ### directives
-run <<'END'
+# Both ignore the last directive, but only mesos-py says so.
+run <<'END' 2>&1 | grep -v '^sbatch: warning: #SBATCH on line 11 is ignored'
 #!/bin/bash
 
 # A comment does not end the directives.
