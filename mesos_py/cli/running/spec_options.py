@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -15,6 +13,7 @@ import click
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.running import stdio_options
 from mesos_py.cli.running.container_options import container_of, set_directory
+from mesos_py.cli.running.default_names import MAX_NAME, default_name
 from mesos_py.cli.running.gang_options import gang_flag, together_of
 from mesos_py.cli.running.pause_options import is_pausable
 from mesos_py.cli.running.resource_options import size_of
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo, HealthCheck
 
 _INVALID_ID_CHARS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
-_ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
-MAX_NAME: Final = 100
 RETRY_DELAY_S: Final = 0.5
 
 
@@ -46,9 +43,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
     is_default = words is stdio_options.DEFAULT_SHELL
     if shell and not words:
         raise InvalidValue("--shell", True, "needs a COMMAND")
-    # Without a command, name the run after the image: registry/team/train:v2 gives "train".
-    source = words or re.split("[:@]", options["image"].rpartition("/")[2])
-    name = options["name"] or ("shell" if is_default else default_name(source, shell=shell))
+    program = "shell" if is_default else default_name(words, shell=shell, image=options["image"])
+    name = options["name"] or program
     if not name.strip() or len(name) > MAX_NAME:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     each = size_of(options)
@@ -160,16 +156,3 @@ def command_of(
     command.environment.variables.extend(variables_of(env))
     command.uris.extend(uri_of(text) for text in uris)
     return command
-
-
-def default_name(words: Sequence[str], *, shell: bool) -> str:
-    """Derive a task name from the program name, falling back to "run"."""
-    first = words[0]
-    if shell:
-        try:
-            parts = shlex.split(" ".join(words))
-        except ValueError:
-            parts = words[0].split()
-        first = next((part for part in parts if not _ASSIGNMENT.match(part)), "")
-    name = PurePath(first).name if _INVALID_ID_CHARS.sub("", first) else ""
-    return (name or "run")[:MAX_NAME]

@@ -22,6 +22,7 @@ from mesos_py.cli.options import (
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.command_line import RunCommand
 from mesos_py.cli.running.container_options import container_of
+from mesos_py.cli.running.default_names import MAX_NAME, default_name
 from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.help import SECTIONS, SIMILAR_OPTIONS
@@ -29,10 +30,8 @@ from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.project_options import project_options, resolved
 from mesos_py.cli.running.resource_options import gpu_defaults
 from mesos_py.cli.running.spec_options import (
-    MAX_NAME,
     charged,
     command_of,
-    default_name,
     health_of,
     spec_of,
 )

@@ -4,8 +4,9 @@ import pytest
 
 from mesos_py import FrameworkInfo, Offer
 from mesos_py.cli.commands.tasks.run import command, settings_of
+from mesos_py.cli.running.default_names import default_name
 from mesos_py.cli.running.job import Job
-from mesos_py.cli.running.spec_options import default_name, spec_of
+from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_units import unit_labels
@@ -59,6 +60,11 @@ def test_shell_and_no_shell_options_override_the_default():
 )
 def test_default_job_name_is_the_program_name(words, shell, name):
     assert default_name(words, shell=shell) == name
+
+
+def test_run_is_not_named_after_an_argument():
+    assert spec("A=x;sleep 500").name == "sleep"
+    assert spec("--image", "team/train:v2", "secret", "-v").name == "train"
 
 
 def test_task_ids_start_with_the_sanitized_job_name():
