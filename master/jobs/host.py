@@ -17,13 +17,13 @@ from typing import Any, Final
 
 from master.api.stream_handler import StreamHandler
 from master.core import service_addresses
-from master.core.agents.devices import gpu_bounds
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
 from master.jobs import credentials, rewind, signals
 from master.jobs.child import Child
 from master.jobs.requests import Requests
+from master.jobs.size_bounds import size_bounds
 from master.jobs.streams import OwnerStreams
 from mesos_py.base.cluster_ids import is_drill
 from mesos_py.election.base import Backoff
@@ -312,7 +312,7 @@ class JobHost:
         self._streams.fill(message)
         self._requests.fill(message)
         if any(_ASKS_FOR_GPUS.search(each.request.body) for each in message.requests):
-            for bound in gpu_bounds(self._cluster):
+            for bound in size_bounds(self._cluster):
                 message.gpu_bounds.add(**bound._asdict())
         return message
 

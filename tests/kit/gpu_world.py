@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from agent.core.state.device_pool import DevicePool, DeviceSettings
 from agent.core.state.gpu_state import Reading
-from master.core.agents.devices import gpu_bounds
 from master.core.queue import work
 from master.core.queue.gpus import GpuListing
 from master.core.queue.listing import Listing
+from master.jobs.size_bounds import size_bounds
 from mesos_py.security.caller import UNRESTRICTED
 from tests.kit.job_world.hosts import Host
 from tests.kit.job_world.submissions import SubmissionWorld
@@ -75,7 +75,7 @@ class GpuWorld(SubmissionWorld):
         host = self.hosts[name] = GpuHost(self, name, resources, attributes)
         host.register()
         self.run_for(1)
-        self.shell.core.state.gpu_bounds = gpu_bounds(self.core.cluster)
+        self.shell.core.state.gpu_bounds = size_bounds(self.core.cluster)
         return host
 
     def gpus(self, caller=UNRESTRICTED):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from itertools import islice
 from typing import Final
 
 from master.core.agents.health import printable
@@ -13,10 +12,8 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
 from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
-from mesos_py.constraints import gpu_bound
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused
 from mesos_py.model.task_devices import MEASURED
-from mesos_py.resources import gpus
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
@@ -24,7 +21,6 @@ from mesos_py.v1.agent_pb2 import Event
 MAX_DEVICES: Final = 4096
 MAX_FINDINGS: Final = 5
 MAX_REASON_CHARS: Final = 200
-_MAX_EXPECTED: Final = 1000
 
 
 def record(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice]) -> bool:
@@ -86,17 +82,6 @@ def send_hold(c: Cluster, hold: pb.DeviceHold, *, is_held: bool) -> Agent:
     kind = Event.DEACTIVATE_DEVICE if is_held else Event.REACTIVATE_DEVICE
     c.to_agent(agent, Event(type=kind, device_hold=hold))
     return agent
-
-
-def gpu_bounds(c: Cluster) -> list[gpus.Bound]:
-    """Describe the kinds of GPU agents and the roles, for the default size of a GPU task."""
-    kinds = {
-        (a.total, a.host.value_of(gpus.MODEL_ATTRIBUTE)) for a in c.agents.values() if a.devices
-    }
-    found = [gpus.Bound(total.plain.scalars, model or "") for total, model in kinds]
-    # Include the agents that a new leader waits for, so that a failover changes no default.
-    found += (gpu_bound(each.info) for each in islice(c.expected.values(), _MAX_EXPECTED))
-    return found + [each for item in c.policies.items() for each in gpus.role_bounds(*item)]
 
 
 def findings(c: Cluster) -> list[str]:
