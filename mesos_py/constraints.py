@@ -16,7 +16,8 @@ from mesos_py.base.local_hosts import agent_name, agent_names
 from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.resources import Resources
-from mesos_py.resources.gpus import MODEL_ATTRIBUTE, Bound, has_model
+from mesos_py.resources.default_size import Bound, agent_bounds
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE, has_model
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
 
@@ -306,10 +307,10 @@ def _shared(names: frozenset[str]) -> frozenset[str]:
     return names
 
 
-def gpu_bound(info: types_pb2.AgentInfo) -> Bound:
-    """Describe an agent for `gpus.default_size`."""
-    scalars = Resources.from_proto("resources", info.resources).plain.scalars
-    return Bound(scalars, host_of(info).value_of(MODEL_ATTRIBUTE) or "")
+def bounds_of(info: types_pb2.AgentInfo, total: Resources | None = None) -> list[Bound]:
+    """Describe an agent for `default_size`. Unlike `info`, `total` has dynamic reservations."""
+    total = total or Resources.from_proto("resources", info.resources)
+    return agent_bounds(total, host_of(info).value_of(MODEL_ATTRIBUTE) or "")
 
 
 def host_of(info: types_pb2.AgentInfo) -> Host:

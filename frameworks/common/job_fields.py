@@ -16,6 +16,8 @@ from mesos_py.resources.scalars import NAME, to_milli
 
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _OWN_VARIABLES: Final = ("MESOS_PY_INSTANCE", "MESOS_PY_INSTANCES", "MESOS_PY_ATTEMPT")
+# The meaning of an absent amount in a stored definition. A scheduler writes a default that follows
+# the cluster into a new definition, so changing these values would restart running jobs.
 AMOUNTS: Final = {"cpus": 1, "mem": 128, "disk": 0, "gpus": 0}
 _MAX_WORDS: Final = 64 * 1024
 _MAX_DURATION_S: Final = 3650 * 86400.0

@@ -30,7 +30,7 @@ from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, re
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.pools.core.executor_pool import ExecutorSize
 from mesos_py.pools.task_secrets import is_secure
-from mesos_py.scheduler.gpu_requests import default_mem
+from mesos_py.scheduler.default_sizes import default_mem
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
@@ -210,7 +210,8 @@ class MesosCluster(SpecCluster):
         role = (identity.defaults.role or "*") if role is None else role
         if number := self._sizing.task.gpu_request.number:
             request = gpus if isinstance(gpus, str) else number
-            self._sizing = sizing(gpu_mem_mb=default_mem(master, identity, request, role))
+            mem_mb = default_mem(master, role, None, request, identity=identity)
+            self._sizing = sizing(gpu_mem_mb=mem_mb)
         container = settings.container_of(image, _as_list(mounts))
         # The target size of the cluster, in mesos-py tasks rather than Dask workers.
         self._target = self._sizing.tasks_for("n_workers", n_workers)

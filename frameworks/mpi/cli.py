@@ -61,9 +61,7 @@ def command() -> None:
 @click.option(
     "--mem",
     type=MEGABYTES,
-    default=128,
-    show_default=True,
-    help="Memory per rank in MB, or with a unit such as 2GB.",
+    help="Memory per rank in MB, or with a unit such as 2GB.  [default: up to 4GB per CPU]",
 )
 @click.option(
     "--placement",
@@ -196,6 +194,7 @@ def run(master: str | None, **options: Any) -> None:
 
     from frameworks.mpi.runner import KILL_TIMEOUT_S, Runner
     from mesos_py.cli.deadline import Deadline
+    from mesos_py.scheduler.default_sizes import default_mem
     from mesos_py.security.defaults import default_master
     from mesos_py.telemetry import logs
 
@@ -211,8 +210,12 @@ def run(master: str | None, **options: Any) -> None:
     logs.setup("error")
     with (
         naming_the_default(master),
-        Deadline(settings.timeout_s, "mesos-py mpi", KILL_TIMEOUT_S + 2),
+        Deadline(settings.timeout_s, "mesos-py mpi", KILL_TIMEOUT_S + 2) as deadline,
     ):
+        if options["mem"] is None:
+            with deadline.interrupting():
+                mem = default_mem(settings.master, settings.role, options["cpus"])
+            settings = build_settings(settings.master, options | {"mem": mem})
         code = asyncio.run(go())
     click.get_current_context().exit(code)
 
@@ -243,13 +246,15 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     from mesos_py.cli.uri_option import uri_of
     from mesos_py.model.task_units import check_priority
     from mesos_py.pools.task_secrets import is_secure
+    from mesos_py.resources.default_size import LEAST_MEM_MB
     from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
     from mesos_py.security.identity import Identity
 
     program = options["program"]
     if not program[0]:
         raise InvalidValue("PROGRAM", program[0], "must not be empty")
-    amounts = {key: options[key] for key in ("cpus", "mem")}
+    mem = LEAST_MEM_MB if options["mem"] is None else options["mem"]
+    amounts = {"cpus": options["cpus"], "mem": mem}
     try:
         each = Resources.of(None, **{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:

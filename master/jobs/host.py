@@ -43,7 +43,8 @@ from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
 
 log = logs.get("master.jobs")
 
-_ASKS_FOR_GPUS: Final = re.compile(rb'"gpus"(?!:0[,}])')
+# Matches a request with a job definition, or with a Marathon app that has GPUs.
+_MAY_NEED_A_SIZE: Final = re.compile(rb'"job"|"gpus"(?!:0[,}])')
 
 _FIRST_RESTART_S: Final = 0.1
 _MAX_RESTART_S: Final = 10.0
@@ -311,7 +312,7 @@ class JobHost:
         self._sent_hold = message.hold
         self._streams.fill(message)
         self._requests.fill(message)
-        if any(_ASKS_FOR_GPUS.search(each.request.body) for each in message.requests):
+        if any(_MAY_NEED_A_SIZE.search(each.request.body) for each in message.requests):
             for bound in size_bounds(self._cluster):
                 message.gpu_bounds.add(**bound._asdict())
         return message

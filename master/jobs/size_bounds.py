@@ -6,18 +6,18 @@ from itertools import islice
 from typing import Final
 
 from master.core.state.cluster import Cluster
-from mesos_py.constraints import gpu_bound
-from mesos_py.resources import gpus
+from mesos_py.constraints import bounds_of
+from mesos_py.resources.default_size import Bound, agent_bounds, role_bounds
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 
 _MAX_EXPECTED: Final = 1000
 
 
-def size_bounds(c: Cluster) -> list[gpus.Bound]:
-    """Describe the kinds of GPU agents and the roles, for the default size of a GPU task."""
-    kinds = {
-        (a.total, a.host.value_of(gpus.MODEL_ATTRIBUTE)) for a in c.agents.values() if a.devices
-    }
-    found = [gpus.Bound(total.plain.scalars, model or "") for total, model in kinds]
+def size_bounds(c: Cluster) -> list[Bound]:
+    """Describe the kinds of agents, and the roles."""
+    kinds = {(a.total, a.host.value_of(MODEL_ATTRIBUTE)) for a in c.agents.values()}
+    found = [each for total, model in kinds for each in agent_bounds(total, model or "")]
     # Include the agents that a new leader waits for, so that a failover changes no default.
-    found += (gpu_bound(each.info) for each in islice(c.expected.values(), _MAX_EXPECTED))
-    return found + [each for item in c.policies.items() for each in gpus.role_bounds(*item)]
+    for expected in islice(c.expected.values(), _MAX_EXPECTED):
+        found += bounds_of(expected.info)
+    return found + [each for item in c.policies.items() for each in role_bounds(*item)]

@@ -91,8 +91,8 @@ class ClusterExecutor(Executor):
             max_workers: The most workers of each size, by default 100.
             master: Master address. Defaults to MESOS_PY_MASTER, the identity's, or 127.0.0.1:5060.
             cpus: CPUs per worker.
-            mem: Memory per worker, in MB or as a size such as "2GB". Defaults to 1 GB per whole
-                CPU, and at least 1 GB.
+            mem: Memory per worker, in MB or as a size such as "2GB". Defaults to between 1 and
+                4 GB per CPU, or less if an agent is too small for that.
             gpus: GPUs per worker, such as 2 or "a100:2". Each raises the default `mem`, by up to
                 16 GB.
             resources: Other resources per worker, such as `{"fpgas": 1}`.
@@ -178,7 +178,7 @@ class ClusterExecutor(Executor):
                 paths, settings.master, user=user, exclude=exclude, identity=identity, project=root
             )
         self._session = Session(settings, files)
-        self._options = self._session.with_gpu_mem(self._options)
+        self._options = self._session.with_default_mem(self._options)
         self._session.start(self._options.size)
         self._parent: ClusterExecutor | None = None
         weakref.finalize(self, self._session.abandon)
@@ -206,7 +206,7 @@ class ClusterExecutor(Executor):
         view._options = self._options.updated(
             cpus=cpus, mem=mem, gpus=gpus, resources=resources, time_limit=time_limit, rerun=rerun
         )
-        view._options = self._session.with_gpu_mem(view._options)
+        view._options = self._session.with_default_mem(view._options)
         return view
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:

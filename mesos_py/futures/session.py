@@ -22,7 +22,7 @@ from mesos_py.pools.core.executor_pool import ExecutorSize
 
 # Import the thread pool module before `_finish_at_exit` is registered, because exit hooks run in
 # reverse order. The calls that finish at exit may still need its threads to resolve host names.
-from mesos_py.scheduler.gpu_requests import default_mem
+from mesos_py.scheduler.default_sizes import default_mem
 from mesos_py.uploads import Upload
 
 _CONNECT_S: Final = 10.0
@@ -46,15 +46,22 @@ class Session:
         # Copy-on-write, so that readers need no lock.
         self._schedulers: dict[ExecutorSize, CallScheduler] = {}
         self._closed = False
-        self._gpu_mem: dict[int | str, int] = {0: 0}
+        self._default_mem: dict[tuple[float, int | str], int] = {}
 
-    def with_gpu_mem(self, options: CallOptions) -> CallOptions:
-        """Check the requested GPUs against the cluster, and add their default memory."""
-        if (gpus := options.gpus) not in self._gpu_mem:
-            self._gpu_mem[gpus] = default_mem(
-                self.settings.master, self.settings.identity, gpus, self.settings.role
+    def with_default_mem(self, options: CallOptions) -> CallOptions:
+        """Add the default memory on this cluster, and check the requested GPUs against it."""
+        if options.mem and not options.gpus:
+            return options
+        settings, key = self.settings, (options.cpus, options.gpus)
+        if key not in self._default_mem:
+            self._default_mem[key] = default_mem(
+                settings.master,
+                settings.role,
+                *key,
+                least_mb=options.least_mem,
+                identity=settings.identity,
             )
-        return replace(options, gpu_mem=self._gpu_mem[gpus])
+        return replace(options, default_mem=self._default_mem[key])
 
     def start(self, size: ExecutorSize) -> None:
         """Subscribe to the master and upload the local files. Raises MesosPyError."""

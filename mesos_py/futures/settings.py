@@ -83,8 +83,13 @@ class CallOptions:
     resources: tuple[tuple[str, int], ...] = ()
     time_limit: float = math.inf
     rerun: bool = True
-    # The memory in MB that the GPUs bring, if `mem` is not set.
-    gpu_mem: int = 0
+    # The memory in MB that the CPUs and GPUs bring on this cluster, if `mem` is not set.
+    default_mem: int = 0
+
+    @property
+    def least_mem(self) -> int:
+        """The least default memory in MB, unless an agent has less."""
+        return 1024 * max(1, int(self.cpus))
 
     def updated(self, **given: object) -> CallOptions:
         """Return a copy with the given options replaced, ignoring None. Raises InvalidValue."""
@@ -94,7 +99,7 @@ class CallOptions:
     def size(self) -> ExecutorSize:
         gpus = parse_gpus("gpus", self.gpus)
         devices = tuple(each for each in (("gpus", gpus.number), *self.resources) if each[1])
-        mem_mb = self.mem or max(self.gpu_mem, 1024 * max(1, int(self.cpus)))
+        mem_mb = self.mem or self.default_mem or self.least_mem
         return ExecutorSize(1, mem_mb, 0, self.cpus, devices, gpus)
 
 

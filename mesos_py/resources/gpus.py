@@ -7,14 +7,11 @@ selects a resource of its own, so that no slice is counted as a whole GPU.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from mesos_py.errors import InvalidValue
-
-if TYPE_CHECKING:
-    from mesos_py.policy import RolePolicy
 
 MODEL_ATTRIBUTE: Final = "gpu_model"
 _MIG_PREFIX: Final = "mig_"
@@ -25,10 +22,6 @@ _PROFILE: Final = re.compile(r"(\d+c\.)?\d+g\.\d+gb([.+-][a-z.]+)?")
 _REQUEST: Final = re.compile(r"(?:([a-z0-9][a-z0-9_.+ -]{0,49}):)?([0-9]{1,9})")
 _BEFORE_NUMBER: Final = re.compile(r"(?<=rtx)-(?=[0-9]+\b)")
 _BRANDS: Final = ("nvidia", "geforce", "tesla")
-# The default CPUs and MB: the least per task, the most per GPU, and per GPU if no agent has one.
-_LEAST: Final = {"cpus": 1, "mem": 128}
-_MOST: Final = {"cpus": 4, "mem": 16384}
-_UNINFORMED: Final = {"cpus": 1, "mem": 2048}
 
 
 class GpuRequest(NamedTuple):
@@ -65,48 +58,6 @@ def is_gpu(resource: str) -> bool:
 def count_gpus(amounts: Mapping[str, float]) -> float:
     """Return the sum of the whole GPUs and slices among scalar resources."""
     return sum(amount for name, amount in amounts.items() if is_gpu(name))
-
-
-class Bound(NamedTuple):
-    """Scalars, in thousandths, within which a default size stays.
-
-    With a `role`, the scalars are a limit or a guarantee. Otherwise they are an agent's total.
-    """
-
-    scalars: Mapping[str, int]
-    model: str = ""
-    role: str = ""
-
-    def serves(self, request: GpuRequest) -> bool:
-        """Return whether this is an agent with GPUs of the requested kind."""
-        is_agent = not self.role and request.resource in self.scalars
-        return is_agent and has_model(self.model, request.model)
-
-
-def role_bounds(role: str, policy: RolePolicy) -> list[Bound]:
-    """Return a role's limits, and its guarantee if that is meant for GPU work."""
-    found = policy.limit, policy.user_limit, policy.guarantee if "gpus" in policy.guarantee else {}
-    return [Bound(each, role=role) for each in found if each]
-
-
-def default_size(bounds: Collection[Bound], request: GpuRequest, role: str) -> dict[str, int]:
-    """Return the whole "cpus" and "mem" of a task that names only its GPUs.
-
-    A default must not keep a task from starting. So each GPU brings at most what a free GPU keeps
-    on any suitable agent (see `gpu_surplus`), and at most its part of the role's limits.
-    """
-    parts = [
-        (each.scalars, 2 * count_gpus(each.scalars)) for each in bounds if each.serves(request)
-    ]
-    most = _MOST if parts else _UNINFORMED
-    for each in bounds:
-        if each.role and f"{role}/".startswith(f"{each.role}/"):
-            parts.append((each.scalars, max(1000 * request.number, count_gpus(each.scalars))))
-    per_gpu = {
-        name: min([amount, *(scalars[name] / gpus for scalars, gpus in parts if name in scalars)])
-        for name, amount in most.items()
-    }
-    return {name: max(_LEAST[name], int(each * request.number)) for name, each in per_gpu.items()}
 
 
 def slice_resource(name: str) -> str:

@@ -318,7 +318,7 @@ class Input(_message.Message):
 
     @_typing.final
     class GpuBound(_message.Message):
-        """As in mesos_py.resources.gpus.Bound."""
+        """As in mesos_py.resources.default_size.Bound."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -345,8 +345,10 @@ class Input(_message.Message):
         SCALARS_FIELD_NUMBER: _builtins.int
         MODEL_FIELD_NUMBER: _builtins.int
         ROLE_FIELD_NUMBER: _builtins.int
+        IS_GUARANTEE_FIELD_NUMBER: _builtins.int
         model: _builtins.str
         role: _builtins.str
+        is_guarantee: _builtins.bool
         @_builtins.property
         def scalars(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
         def __init__(
@@ -355,10 +357,11 @@ class Input(_message.Message):
             scalars: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
             model: _builtins.str = ...,
             role: _builtins.str = ...,
+            is_guarantee: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["model", b"model", "role", b"role", "scalars", b"scalars"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_guarantee", b"is_guarantee", "model", b"model", "role", b"role", "scalars", b"scalars"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -409,7 +412,7 @@ class Input(_message.Message):
 
     @_builtins.property
     def gpu_bounds(self) -> _containers.RepeatedCompositeFieldContainer[Global___Input.GpuBound]:
-        """Set if one of the requests may need the default size of a GPU task."""
+        """Set if one of the requests may need the default size of a task, with or without GPUs."""
 
     @_builtins.property
     def accounts(self) -> _containers.RepeatedCompositeFieldContainer[_security_pb2.Account]:

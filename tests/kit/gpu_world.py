@@ -75,7 +75,7 @@ class GpuWorld(SubmissionWorld):
         host = self.hosts[name] = GpuHost(self, name, resources, attributes)
         host.register()
         self.run_for(1)
-        self.shell.core.state.gpu_bounds = size_bounds(self.core.cluster)
+        self.shell.core.state.size_bounds = size_bounds(self.core.cluster)
         return host
 
     def gpus(self, caller=UNRESTRICTED):

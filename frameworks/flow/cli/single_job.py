@@ -27,7 +27,7 @@ from mesos_py.cell.view import CellView
 from mesos_py.cli.commands.tasks.run import execute, settings_of
 from mesos_py.cli.running import project_options
 from mesos_py.cli.running.job import Job
-from mesos_py.cli.running.resource_options import gpu_defaults
+from mesos_py.cli.running.resource_options import size_defaults
 from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement, offer_of
 from mesos_py.cli.running.spec_options import charged, spec_of
 from mesos_py.errors import InvalidValue
@@ -44,7 +44,7 @@ SOLVER_TIMEOUT_S = 10.0
 
 def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
-    options = options | project_options.resolved(options) | gpu_defaults(master, options)
+    options = options | project_options.resolved(options) | size_defaults(master, options)
     job = Job(charged(spec_of(options), quiet=options["quiet"]))
     settings = settings_of(master or default_master(), job, options)
     # Opt out of the spare CPUs on GPU agents. Those CPUs should be a last resort, which the flow

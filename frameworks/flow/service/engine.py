@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from frameworks.flow.core import gpus, views
+from frameworks.flow.core import sizing, views
 from frameworks.flow.core.claims import template_of
 from frameworks.flow.core.demand import needs_of
 from frameworks.flow.core.explain import explain
@@ -25,7 +25,6 @@ from frameworks.flow.solvers.race import Solver, SolverFailed
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
-from mesos_py.resources.gpus import count_gpus
 from mesos_py.scheduler.needs import Need
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
@@ -60,8 +59,9 @@ class Engine:
 
     def submit(self, spec: JobSpec, document: str) -> dict[str, Any]:
         """Accept a job. Raises InvalidValue, or Unavailable if the queue is full."""
-        if '"gpus"' in document or count_gpus(spec.needs.scalars):
-            fields = gpus.resolved(json.loads(document), self._planner.machines.agents.values())
+        given = json.loads(document)
+        if "gpus" in given or "mem" not in given:
+            fields = sizing.resolved(given, self._planner.machines.agents.values())
             spec, document = parse_job(fields), json.dumps(fields)
         self._planner.policy.check(spec)
         template_of(spec)

@@ -214,11 +214,12 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "type": "batch",
         "instances": spec.instances,
         "cpus": options["cpus"],
-        "mem": resource_size.read_field("--mem", options["mem"]),
         "role": check_role("--role", options["role"]),
         "user": options["user"] or defaults()["user"],
         "delete_after": DELETE_AFTER,
     }
+    if options["mem"] is not None:
+        job["mem"] = resource_size.read_field("--mem", options["mem"])
     gpus = parse_gpus("--gpus", options["gpus"])
     optional = {
         "command": _command_of(spec),

@@ -20,7 +20,7 @@ from mesos_py.config import textfiles
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.job_requests import AFTER, PREFIX, error_response
 from mesos_py.notifications.channels import parse_channels
-from mesos_py.resources.gpus import Bound
+from mesos_py.resources.default_size import Bound
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.authorizer import with_accounts
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
@@ -82,8 +82,11 @@ class Shell:
         self._core.follow_registry(message)
         self._core.state.addresses.only_proxies = message.only_proxies
         rights.set_time_limits(self._core.state, message.time_limits)
-        if bounds := [Bound(dict(e.scalars), e.model, e.role) for e in message.gpu_bounds]:
-            self._core.state.gpu_bounds = bounds
+        if message.gpu_bounds:
+            self._core.state.size_bounds = [
+                Bound(dict(each.scalars), each.model, each.role, each.is_guarantee)
+                for each in message.gpu_bounds
+            ]
         for stream in message.streams:
             if events := stream.events:
                 self._core.receive(stream.id, scheduler_pb2.Events.FromString(events).events)

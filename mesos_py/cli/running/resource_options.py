@@ -22,11 +22,14 @@ _TIMEOUT_S: Final = 30.0
 def size_of(options: Mapping[str, Any]) -> Resources:
     """Return the scalar resources of one instance. Raises InvalidValue naming the option."""
     from mesos_py.resources import Resources
+    from mesos_py.resources.default_size import LEAST_MEM_MB
     from mesos_py.resources.gpus import parse_gpus
 
     amounts, gpus = {"cpus": options["cpus"]}, parse_gpus("--gpus", options["gpus"])
-    for key in ("mem", "disk"):
-        amounts[key] = resource_size.read_field(f"--{key}", options[key])
+    # The default memory follows the cluster, so it replaces this amount once the master answers.
+    mem = LEAST_MEM_MB if options["mem"] is None else options["mem"]
+    amounts["mem"] = resource_size.read_field("--mem", mem)
+    amounts["disk"] = resource_size.read_field("--disk", options["disk"])
     try:
         size = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:
@@ -53,18 +56,35 @@ def size_of(options: Mapping[str, Any]) -> Resources:
 
 
 def gpu_defaults(master: str | None, options: Mapping[str, Any]) -> dict[str, int]:
-    """Check --gpus against the cluster, and return larger defaults for --cpus and --mem."""
-    from mesos_py.resources.gpus import GpuRequest, parse_gpus
+    """Return `size_defaults` if the options ask for GPUs."""
+    from mesos_py.resources.gpus import parse_gpus
 
-    if not (request := parse_gpus("--gpus", options["gpus"])).number:
-        return {}
-    ctx = click.get_current_context()
-    omitted = [n for n in ("cpus", "mem") if ctx.get_parameter_source(n) is ParameterSource.DEFAULT]
+    return size_defaults(master, options) if parse_gpus("--gpus", options["gpus"]).number else {}
+
+
+def size_defaults(
+    master: str | None, options: Mapping[str, Any], least_mb: int | None = None
+) -> dict[str, int]:
+    """Check --gpus against the cluster, and return its defaults for an omitted --cpus and --mem."""
+    from mesos_py.resources.default_size import LEAST_MEM_MB
+    from mesos_py.resources.gpus import GpuRequest, parse_gpus
+    from mesos_py.scheduler.default_sizes import checked_size
+
+    size_of(options)  # report an invalid amount before any connection error
+    request, ctx = parse_gpus("--gpus", options["gpus"]), click.get_current_context()
+    omitted = ["mem"] if options["mem"] is None else []
+    if request.number and ctx.get_parameter_source("cpus") is ParameterSource.DEFAULT:
+        omitted.append("cpus")
     if request == GpuRequest(request.number) and not omitted:
         return {}
-    from mesos_py.scheduler.gpu_requests import checked_size
-
     timeout_s = min(_TIMEOUT_S, options.get("timeout_s") or _TIMEOUT_S)
     with naming_the_default(master), open_master(master, timeout_s) as client:
-        size = checked_size(client, "--gpus", options["gpus"], options["role"])
-    return {name: size[name] for name in omitted if size[name] > float(options[name])}
+        size = checked_size(
+            client,
+            options["role"],
+            None if "cpus" in omitted else options["cpus"],
+            options["gpus"],
+            field="--gpus",
+            least_mb=least_mb or LEAST_MEM_MB,
+        )
+    return {name: size[name] for name in omitted}

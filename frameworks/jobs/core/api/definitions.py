@@ -22,7 +22,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.builders.secrets import secret_variable
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, TooLarge
-from mesos_py.resources.gpus import default_size
+from mesos_py.resources.default_size import default_size
 
 MAX_DEFINITION_BYTES: Final = 64 * 1024
 # Submissions get a higher limit, because they may include a script and the user's shell
@@ -74,17 +74,24 @@ def version_from(
 def sized(
     s: State, body: Mapping[str, Any], document: dict[str, Any], spec: JobSpec, job: Job | None
 ) -> tuple[dict[str, Any], JobSpec]:
-    """Add the default `cpus` and `mem` to a definition that asks for GPUs.
+    """Add the default `mem` to a definition, and the default `cpus` if it asks for GPUs.
 
-    While `gpus` stays the same, a job keeps its amounts, so an unchanged file restarts nothing.
+    The defaults follow the cluster, but an unchanged file must restart nothing. So a job keeps its
+    amounts until its tasks change for another reason, and a job with GPUs until `gpus` changes.
     """
-    if not (request := job_fields.gpu_request(document)).number:
+    gpus = job_fields.gpu_request(document)
+    omitted = [n for n in (("cpus", "mem") if gpus.number else ("mem",)) if n not in document]
+    if not omitted:
         return document, spec
+    if job is not None:
+        old = job.current.document
+        kept = document | {name: old[name] for name in omitted if name in old}
+        kept_spec = parse_job(kept)
+        if kept_spec.task == job.spec.task or (gpus.number and old.get("gpus") == kept["gpus"]):
+            return kept, kept_spec
     role = spec.role or (job.current.role if job else _defaults(body, None, None).get("role"))
-    amounts = default_size(s.gpu_bounds, request, role or "*")
-    if job is not None and job.current.document.get("gpus") == document["gpus"]:
-        amounts = job.current.document
-    added = {n: amounts[n] for n in ("cpus", "mem") if n in amounts and n not in document}
+    amounts = default_size(s.size_bounds, role or "*", document.get("cpus"), gpus)
+    added = {n: amounts[n] for n in omitted if gpus.number or amounts[n] != job_fields.AMOUNTS[n]}
     return document | added, parse_job(document | added) if added else spec
 
 

@@ -25,7 +25,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.errors import shortened
 from mesos_py.resources import ranges
-from mesos_py.resources.gpus import Bound
+from mesos_py.resources.default_size import Bound
 from mesos_py.security.caller import Caller, Login, Policy
 from mesos_py.v1.types_pb2 import TimeLimits
 
@@ -87,7 +87,7 @@ class State:
         gated: The services and system jobs whose updates wait for the jobs in `after`.
         boosted: The batch jobs that have inherited the `Rank` of a job in `gated`.
         time_limits: The time limits that role policies set, by role.
-        gpu_bounds: The agents and role policies that limit the default size of a GPU task.
+        size_bounds: The agents and role policies that limit the default size of a task.
         round: The number of completed scheduling rounds, whose writes are all durable.
         clock_set_s: The monotonic time of the last clock reading before the wall clock last jumped.
         resumed: Whether the scheduler started with stored jobs.
@@ -128,7 +128,7 @@ class State:
         self.boosted: list[Job] = []
         self.round = 0
         self.time_limits: dict[str, TimeLimits] = {}
-        self.gpu_bounds: list[Bound] = []
+        self.size_bounds: list[Bound] = []
         self.on_change: Callable[[Job, store.Part | None], None] = lambda job, part: None
         # Called with each event of a job's history, and with each failed instance of a service.
         self.on_event: Callable[[Job, str], None] = lambda job, message: None

@@ -16,7 +16,7 @@ from mesos_py.cli.access.scripts import script
 from mesos_py.cli.commands.tasks import run
 from mesos_py.cli.main import import_own_package
 from mesos_py.cli.running import project_options
-from mesos_py.cli.running.resource_options import gpu_defaults
+from mesos_py.cli.running.resource_options import size_defaults
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.workdir_option import as_path
 from mesos_py.config.help_sections import SectionedCommand
@@ -50,9 +50,9 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
     "own_network": {
         "help": "Use a private network, whose loopback ports other users cannot reach."
     },
-    # The 128 MB of `run` would not hold an editor's server or a notebook.
-    "mem": {"default": "1024"},
 }
+# The least default of `run` would not hold an editor's server or a notebook.
+_LEAST_MEM_MB: Final = 1024
 _ENTRY_POINTS: Final = {"shell": "frameworks.jobs.cli.submissions.shells:open_shell"}
 
 
@@ -104,7 +104,9 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
     # mesos_py must not import frameworks, so the function that submits is loaded by name.
     import_own_package("frameworks")
     open_shell = plugins.resolve("mesos_py.jobs", _ENTRY_POINTS, "shell")
-    given |= project_options.resolved(given) | gpu_defaults(master, given)
+    given |= project_options.resolved(given)
+    if work is None:
+        given |= size_defaults(master, given, _LEAST_MEM_MB)
     return int(open_shell(master, work, as_run_options(given)))
 
 

@@ -94,9 +94,7 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 @click.option(
     "--mem",
     metavar="SIZE",
-    default="128",
-    show_default=True,
-    help="Memory per instance in MB, or with a unit such as 2GB.",
+    help="Memory per instance in MB, or with a unit such as 2GB.  [default: up to 4GB per CPU]",
 )
 @click.option(
     "--disk",
@@ -373,11 +371,26 @@ def command(master: str | None, **options: Any) -> int:
     refuse_detach_options(options)
     spec = charged(spec_of(options), quiet=options["quiet"])
     job = Job(spec) if spec.together is None else GangJob(spec)
-    return execute(master, job, settings_of(master or default_master(), job, options))
+    settings = settings_of(master or default_master(), job, options)
+    return execute(master, job, settings, names_mem=options["mem"] is not None)
 
 
-def execute(master: str | None, job: Job, settings: Settings) -> int:
-    """Run a job and return its exit code. `master` is the value of --master, if given."""
+def _apply_default_mem(job: Job, settings: Settings) -> None:
+    from dataclasses import replace
+
+    from mesos_py.resources import Resources
+    from mesos_py.scheduler.default_sizes import default_mem
+
+    each = job.spec.each
+    mem_mb = default_mem(settings.master, settings.framework.role, each.scalar("cpus"))
+    job.spec = replace(job.spec, each=each.only("mem".__ne__) + Resources.of(mem=mem_mb))
+
+
+def execute(master: str | None, job: Job, settings: Settings, *, names_mem: bool = True) -> int:
+    """Run a job and return its exit code. `master` is the value of --master, if given.
+
+    Unless the job `names_mem`, its instances get the cluster's default memory.
+    """
     import asyncio
 
     from mesos_py.cli.deadline import Deadline
@@ -408,6 +421,8 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
             if not is_zookeeper(settings.master):
                 with OperatorClient(settings.master, timeout_s=CONNECT_S) as client:
                     client.execute(Call(type=Call.GET_HEALTH))
+            if not names_mem:
+                _apply_default_mem(job, settings)
             if job.spec.venv or job.spec.outputs:
                 with OperatorClient(settings.master) as client:
                     agents = [each.agent_info for each in client.agents()]

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from frameworks.dask.sizing import Sizing as DaskSizing
-from frameworks.flow.core.gpus import resolved
+from frameworks.flow.core.sizing import resolved
 from frameworks.spark.core.settings import Sizing as SparkSizing
 from mesos_py.errors import InvalidValue
 from mesos_py.futures.settings import CallOptions

@@ -1,4 +1,4 @@
-"""Translate a new job's request for GPUs to the fields that the queue stores."""
+"""Translate a new job's default size and request for GPUs to the fields that the queue stores."""
 
 from __future__ import annotations
 
@@ -8,18 +8,16 @@ from typing import Any
 from frameworks.common import job_fields
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.cell.view import CellAgent
-from mesos_py.constraints import gpu_bound, host_of
+from mesos_py.constraints import bounds_of, host_of
 from mesos_py.errors import InvalidValue
-from mesos_py.resources import gpus
+from mesos_py.resources.default_size import default_size
 
 
 def resolved(job: dict[str, Any], agents: Collection[CellAgent]) -> dict[str, Any]:
     """Add the default `cpus` and `mem` to a valid job, and replace a model by today's hosts."""
     given, request = job.get("gpus"), job_fields.gpu_request(job)
-    if not request.number:
-        return job | {"gpus": 0}
-    bounds = [gpu_bound(each.info) for each in agents]
-    job = gpus.default_size(bounds, request, "") | job | {"gpus": request.number}
+    bounds = [bound for each in agents for bound in bounds_of(each.info)]
+    job = default_size(bounds, "", job.get("cpus"), request) | job | {"gpus": request.number}
     if request.resource != "gpus":
         job["resources"] = job.get("resources", {}) | {request.resource: job.pop("gpus")}
     if request.model:
