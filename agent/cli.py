@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 
 from agent.app import serve
+from agent.daemon.default_limits import with_default_limits
 from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
@@ -59,14 +60,14 @@ def command(**options: Any) -> None:
     flags, useless = mesos_compat.from_command(
         TABLE, AgentFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
-    flags = review(flags, warnings.append)
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
+    # A stricter umask would keep tasks that run as other users from reaching their sandboxes and
+    # cgroups. Private files get explicit modes.
+    os.umask(0o022)
+    flags = review(with_default_limits(flags, warnings.append), warnings.append)
     mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
-    # A stricter umask would keep tasks that run as other users from reaching their sandboxes.
-    # Private files get explicit modes.
-    os.umask(0o022)
     asyncio.run(serve(flags))
 
 

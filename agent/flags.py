@@ -19,6 +19,8 @@ from mesos_py.config.flags import at_least, between, flag
 from mesos_py.telemetry import logs
 
 ENV_PREFIX: Final = "MESOS_PY_AGENT_"
+# The isolator name that `with_default_limits` replaces at start-up.
+AUTO: Final = "auto"
 
 
 def _check_sample_interval(seconds: float) -> None:
@@ -169,10 +171,13 @@ class AgentFlags(
         help="Run tasks as the user set by the task or framework; if false, as the agent's user",
     )
     isolation: tuple[str, ...] = flag(
-        ("posix",),
+        (AUTO,),
         kind=flags.text_list,
         group="Isolation",
-        help="Comma-separated isolators that enforce resource limits on tasks",
+        help=(
+            "Comma-separated isolators that enforce resource limits on tasks; auto is cgroups for "
+            "root if the host allows it, and otherwise posix, which enforces nothing"
+        ),
     )
     cgroups_root: str = flag(
         "mesos_py",
@@ -203,14 +208,14 @@ class AgentFlags(
         group="Isolation",
         help="Count swap towards the memory limit (cgroups)",
     )
-    cgroups_pids_limit: int = flag(
-        0,
+    cgroups_pids_limit: int | None = flag(
+        None,
         kind=flags.integer,
         check=at_least(0),
         group="Isolation",
         help=(
             "Maximum number of processes and threads per container; 0 is unlimited (cgroups, "
-            "docker)"
+            "docker) (default: with --isolation auto, 512 per core and at least 4096; otherwise 0)"
         ),
     )
     cgroups_io_max: str = flag(

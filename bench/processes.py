@@ -142,6 +142,9 @@ class Processes:
         kind = name.partition("-")[0]
         argv = [*prefix, *self.command, kind]
         argv += ["--ip", LOOPBACK, "--port", "0", "--http-port", "0", "--port-file", str(port_file)]
+        if kind == "agent":
+            # Measure the same thing with and without root. A later --isolation in `flags` wins.
+            argv += ["--isolation", "posix"]
         argv += ["--work-dir", str(self.directory / name), "--log-level", "warning", *flags]
         process = self.start(name, argv)
         self._daemons.add(name)

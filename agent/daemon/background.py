@@ -86,7 +86,7 @@ def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
         return
     usable, offered = usable_capacity(flags).cpus, base.resources.plain.scalar("cpus")
     weights = CpuWeights(usable, offered, favours_services=flags.cgroups_service_precedence)
-    governor = Governor(parts.core.state, parts.shell, weights, flags.cgroups_pids_limit)
+    governor = Governor(parts.core.state, parts.shell, weights, flags.cgroups_pids_limit or 0)
     governor.count(base.metrics)
     tasks.run_essential("governor", governor.run())
 

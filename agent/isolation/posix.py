@@ -1,4 +1,4 @@
-"""The default isolator: plain host processes, separated only by session and user."""
+"""No limits: plain host processes, separated only by session and user."""
 
 from __future__ import annotations
 

@@ -52,6 +52,9 @@ class Daemon:
     def __init__(self, kind: str, name: str, directory: Path, flags: dict[str, str]) -> None:
         self.name = name
         own = {"http_port": "0"} if kind in ("master", "agent") else {}
+        if kind == "agent":
+            # A root agent's default creates cgroups, which stay behind if a test kills the agent.
+            own["isolation"] = "posix"
         self.flags = {"ip": LOOPBACK, "port": "0", **own, **flags}
         self.work_dir = directory / name
         self.log_file = directory / f"{name}.log"

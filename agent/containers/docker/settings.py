@@ -62,7 +62,7 @@ def docker_settings(flags: Mapping[str, Any]) -> DockerSettings:
         pull_policy=flags["docker_pull_policy"],
         privileged=flags["docker_privileged"],
         cpu_quota=flags["cgroups_enable_cfs"],
-        pids_limit=flags["cgroups_pids_limit"],
+        pids_limit=flags["cgroups_pids_limit"] or 0,
         cgroup_root=root,
         weight_parent="cgroups" in flags["isolation"],
         config=flags["docker_config"],

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agent.isolation.base import (
+    NOTHING,
     AgentFacts,
     Container,
     Isolator,
@@ -69,6 +70,16 @@ def join_file(hierarchy: places.Hierarchy, group: Group) -> str:
     return group.file("tasks" if hierarchy.version == 1 else PROCS)
 
 
+def create_controllers(layout: places.Layout, options: Options) -> list[Controller]:
+    """Create the agent's cgroups, and return their controllers. Raises MesosPyError."""
+    layout.make()
+    found = [CONTROLLERS[name](each, options) for name, each in layout.hierarchies.items()]
+    if not all(each.counts_oom_kills() for each in found if isinstance(each, Memory)):
+        text = "this kernel does not count OOM kills (cgroup v1 needs Linux 4.13)"
+        raise InvalidValue("isolation", "cgroups", text)
+    return found
+
+
 @dataclass
 class _OomState:
     """OOM tracking state of one container."""
@@ -102,19 +113,15 @@ class CgroupIsolator(Isolator):
             SELF_CGROUP.read_text(),
             privileged=os.geteuid() == 0,
         )
-        self.layout.make()
-        self.controllers: list[Controller] = [
-            CONTROLLERS[name](hierarchy, options)
-            for name, hierarchy in self.layout.hierarchies.items()
-        ]
+        self.controllers = create_controllers(self.layout, options)
         self._memory = next(each for each in self.controllers if isinstance(each, Memory))
-        if not self._memory.counts_oom_kills():
-            text = "this kernel does not count OOM kills (cgroup v1 needs Linux 4.13)"
-            raise InvalidValue("isolation", "cgroups", text)
         self.killer = CgroupKiller(self.layout.kill.version)
         self._is_dying = is_dying
         self._watch = OomWatch(self._check_oom)
         self._states: dict[str, _OomState] = {}
+        # Recovered containers that an agent without this isolator started. They keep running
+        # without limits, because their memory cannot be charged to a new cgroup.
+        self._unlimited: set[str] = set()
         # Limitations that killed containers while the agent was down.
         self._offline_limitations: dict[str, Limitation] = {}
         log.info(
@@ -131,6 +138,10 @@ class CgroupIsolator(Isolator):
     def recover(self, containers: Sequence[Recovered]) -> None:
         for each in containers:
             self._states[each.container_id] = _OomState(pid=each.pid)
+            if not self._memory.group(each.container_id).exists():
+                log.warning("container has no cgroups, so no limits", container=each.container_id)
+                self._unlimited.add(each.container_id)
+                continue
             for controller in self.controllers:
                 controller.recover(each.container_id, each.resources)
         for container_id in sorted(self.layout.containers() - self._states.keys()):
@@ -170,6 +181,8 @@ class CgroupIsolator(Isolator):
         return controller.prepare(container)
 
     def join(self, container_id: str, pid: int) -> Preparation:
+        if container_id in self._unlimited:
+            return NOTHING
         entries = [join_file(each.hierarchy, each.group(container_id)) for each in self.controllers]
         kill = self.layout.kill
         entries.append(join_file(kill, kill.agent.child(container_id)))
@@ -188,6 +201,8 @@ class CgroupIsolator(Isolator):
         self._states[container_id].pid = pid
 
     def update(self, container_id: str, resources: Resources) -> None:
+        if container_id in self._unlimited:
+            return
         for each in self.controllers:
             each.update(container_id, resources)
 
@@ -239,6 +254,7 @@ class CgroupIsolator(Isolator):
         for each in self.controllers:
             each.forget(container_id)
         self._states.pop(container_id, None)
+        self._unlimited.discard(container_id)
         self._offline_limitations.pop(container_id, None)
 
     # ---- Out of memory ------------------------------------------------------------------

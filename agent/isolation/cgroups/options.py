@@ -48,7 +48,7 @@ class Options:
                 ("io_max", "cgroups_io_max"),
                 ("devices", "devices"),
             )
-            if flag in flags
+            if flags.get(flag) is not None
         }
         options = cls(**values, work_dir=work_dir)  # type: ignore[arg-type]
         for part in options.parts:

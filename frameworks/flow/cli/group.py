@@ -170,7 +170,9 @@ def serve(master: str | None, **options: Any) -> None:
 @click.option("-n", "--instances", type=int, metavar="N", help="Number of tasks.  [default: 1]")
 @click.option("--cpus", type=float, help="CPU cores per task.  [default: 1]")
 @click.option(
-    "--mem", metavar="SIZE", help="Memory per task in MB, or with a unit.  [default: up to 4GB per CPU]"
+    "--mem",
+    metavar="SIZE",
+    help="Memory per task in MB, or with a unit.  [default: up to 4GB per CPU]",
 )
 @click.option("--disk", metavar="SIZE", help="Disk per task in MB, or with a unit.")
 @click.option("--gpus", metavar="[MODEL:]N", help="GPUs per task, which raise the defaults above.")

@@ -276,6 +276,8 @@ class AgentProcess:
         argv += ["--resources", "cpus:8;mem:1024;disk:1024", "--registration-backoff", "50ms"]
         # Tasks must not outlive the test, however the agent exits.
         argv += ["--tasks-on-exit", "end"]
+        # A root agent's default creates cgroups, which stay behind if a test kills the agent.
+        argv += ["--isolation", "posix"]
         self.log.write_bytes(b"")
         self.process = start_daemon([*wrapper, *argv, *flags], self.log, Path.cwd(), os.environ)
 

@@ -350,8 +350,13 @@ def _isolation(metrics: Values) -> Verdict:
         return skipped(values)
     if values[0]:
         return Verdict(OK, "uses the cgroups isolator")
-    fix = "Add cgroups to the agent's --isolation."
-    return Verdict(WARNING, "no cgroups limit the CPU and memory of tasks outside Docker", fix)
+    fix = (
+        "Run the agent as root, with auto or cgroups in --isolation. If it already does, its log "
+        "says why the host's cgroups are not usable."
+    )
+    return Verdict(
+        WARNING, "no cgroups limit the CPU, memory and processes of tasks outside Docker", fix
+    )
 
 
 def _image_support(host: Host) -> Iterator[Verdict]:

@@ -9,8 +9,9 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -241,6 +242,7 @@ class Cluster:
             if name not in identity.VARIABLES and not is_tls_variable(name)
         }
         self._daemons: list[Child] = []
+        self._command_lines: dict[str, list[str]] = {}
         self._command: Child | None = None
         # Where this run begins in each log: a work directory may be reused.
         self._log_starts: dict[Path, int] = {}
@@ -307,6 +309,7 @@ class Cluster:
         if self._plan.secure:
             argv += ["--security-dir", str(self._security_dir / name), "--audit-log", "audit.log"]
         argv += ["--work-dir", str(self._directory / name), "--port-file", str(port_file), *flags]
+        self._command_lines[name] = argv
         log = self._directory / f"{name}.log"
         self._log_starts[log] = log.stat().st_size if log.exists() else 0
         self._daemons.append(self._supervisor.start(name, argv, log=log, env=self._environment))
@@ -435,6 +438,20 @@ class Cluster:
         self._supervisor.end(agents, DAEMON_GRACE_S)
         self._supervisor.end(self._daemons, DAEMON_GRACE_S)
         self._supervisor.sweep()
+        if self._plan.work_dir is None:
+            self._clean_up_after(each for each in agents if (each.code or 0) < 0)
+
+    def _clean_up_after(self, killed: Iterable[Child]) -> None:
+        """Remove the cgroups of killed agents, whose work directories no agent will see again."""
+        for agent in killed:
+            argv = [*self._command_lines[agent.name], "--recover", "forget"]
+            cleaner = self._supervisor.start(agent.name, argv, log=agent.log, env=self._environment)
+            self._supervisor.wait_within(partial(_has_exited, cleaner), DAEMON_GRACE_S)
+            self._supervisor.end([cleaner], DAEMON_GRACE_S)
+
+
+def _has_exited(child: Child) -> bool:
+    return not child.alive
 
 
 def _read_port(file: Path) -> int:

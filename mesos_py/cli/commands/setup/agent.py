@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import time
 from collections.abc import Sequence
@@ -18,6 +17,7 @@ from mesos_py.cli.commands.setup.host import Host, pass_host
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
 from mesos_py.config.flags import print_warning
 from mesos_py.errors import Conflict, InvalidValue, MasterUnreachable, Refused
+from mesos_py.host import task_limits
 from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import now
 from mesos_py.security.directory.names import checked_host
@@ -28,15 +28,13 @@ from mesos_py.security.known_masters import MASTERS_FILE, KnownMasters
 from mesos_py.security.logins import lookup
 from mesos_py.security.tls import certificates
 
-_MIN_PIDS: Final = 4096
 # The limits that keep one tenant's task from exhausting a shared machine.
 DEFAULTS: Final = {
-    "isolation": "cgroups,rlimits,disk,threads",
-    "cgroups-pids-limit": _MIN_PIDS,
+    "isolation": f"{task_limits.ISOLATOR},rlimits,disk,threads",
+    "cgroups-pids-limit": task_limits.MIN_PIDS,
     "enforce-container-disk-quota": True,
     "container-disk-default-quota": "10GB",
 }
-_PIDS_PER_CORE: Final = 512
 _MANAGED: Final = ("master", "renew-from", "port-file", "recover")
 _RETRY_S: Final = 2.0
 
@@ -106,7 +104,8 @@ def _configure(
             f"this host is set up as {stored}, not {name}; pass --name {stored}, or run "
             "`mesos-py setup agent --undo` first"
         )
-    detected = {"ip": listen_ip(name), "cgroups-pids-limit": default_pids_limit(agent.host)}
+    pids_limit = task_limits.default_pids_limit(agent.host.root)
+    detected = {"ip": listen_ip(name), "cgroups-pids-limit": pids_limit}
     agent.configure({**DEFAULTS, **detected}, assignments, _MANAGED)
     agent.settings |= {"hostname": name, "port-file": str(agent.host.runtime / "agent.port")}
     if token is not None:
@@ -115,17 +114,6 @@ def _configure(
         agent.require_same_cluster(token.ca)
         agent.settings.setdefault("master", configs.master_at(list(token.master_ids)))
     agent.check()
-
-
-def default_pids_limit(host: Host) -> int:
-    """Return the number of processes and threads to allow each task on this host.
-
-    The limit follows the host's cores and not the task's CPUs, because many libraries start a
-    thread for each core that they see. A fork bomb must still leave most process IDs free.
-    """
-    kernel = host.root / "proc/sys/kernel"
-    pool = min(int(host.read(kernel / name) or 0) for name in ("pid_max", "threads-max"))
-    return max(_MIN_PIDS, min(_PIDS_PER_CORE * (os.cpu_count() or 1), pool // 8))
 
 
 def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s: float) -> None:

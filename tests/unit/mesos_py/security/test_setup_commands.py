@@ -12,6 +12,7 @@ from mesos_py.cli.commands.setup import agent, master
 from mesos_py.cli.commands.setup.host import Host
 from mesos_py.cli.main import run
 from mesos_py.errors import Conflict, InvalidValue, Refused
+from mesos_py.host.task_limits import default_pids_limit
 from mesos_py.security.authority import Authority
 from mesos_py.security.directory.cluster import ClusterDirectory, assign_ids
 from mesos_py.security.joining.token import parse_token
@@ -217,7 +218,7 @@ def test_default_pids_limit_grows_with_the_host(tmp_path, monkeypatch, cores, pi
     (kernel := tmp_path / "proc/sys/kernel").mkdir(parents=True)
     (kernel / "pid_max").write_text(f"{pid_max}\n")
     (kernel / "threads-max").write_text("2000000\n")
-    assert agent.default_pids_limit(agent.Host(tmp_path)) == limit
+    assert default_pids_limit(tmp_path) == limit
 
 
 def test_agent_unit_lets_tasks_lock_memory():

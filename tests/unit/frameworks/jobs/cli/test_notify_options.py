@@ -7,7 +7,9 @@ import pytest
 from mesos_py.notifications.channels import Channel
 
 
-@pytest.mark.parametrize("command", ["run -d {} true", "shell -d {}", "job submit {} a.toml"])
+@pytest.mark.parametrize(
+    "command", ["run -d {} true", "shell -d --mem 1GB {}", "job submit {} a.toml"]
+)
 @pytest.mark.parametrize(
     ("options", "field"),
     [

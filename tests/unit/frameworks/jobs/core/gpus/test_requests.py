@@ -38,7 +38,8 @@ def test_malformed_request_is_refused_by_name(world, gpus):
         ("cpus:16;mem:65536", {}, (4, 16384)),
         ("cpus:16;mem:65536", {"mem": 128}, (4, 128)),
         ("cpus:2;mem:256", {}, (1, 128)),
-        ("cpus:16;mem:65536", {"gpus": 0}, (1, 128)),
+        ("cpus:16;mem:65536", {"gpus": 0}, (1, 2048)),
+        ("cpus:16;mem:65536", {"cpus": 16}, (16, 32768)),
     ],
 )
 def test_gpus_bring_default_cpus_and_memory_that_fit_the_agent(world, host, given, size):
