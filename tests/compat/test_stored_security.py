@@ -52,7 +52,7 @@ def test_security_directory_from_an_earlier_release_remembers_the_policies_that_
 @since("0.3.0")
 @pytest.mark.parametrize("daemon", ["master", "a"])
 def test_policy_copy_from_an_earlier_release_is_enforced(stored, daemon):
-    guard = Guard(SecurityFlags(acls="{}"))
+    guard = Guard(SecurityFlags(acls='{"permissive": true}'))
     keeper = PolicyKeeper(guard, stored / "tenants" / daemon)
 
     written = load(stored / "tenants/policy.json")

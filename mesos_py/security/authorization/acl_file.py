@@ -25,8 +25,23 @@ PUBLIC_QUEUE: Final = "public_queue"
 _BOOLEANS: Final = {"true": True, "false": False}
 
 
+def parse_acl_file(text: str, source: str) -> Authorizer:
+    """Parse ACLs that an operator wrote, which must say what happens if no rule matches."""
+    authorizer = parse_acls(text, source)
+    if "permissive" not in json.loads(text):
+        reason = (
+            'lacks the key "permissive"; set it to false to deny what no rule allows, or to true '
+            "to allow what no rule denies, which includes running tasks as root"
+        )
+        raise InvalidValue(FIELD, source, reason)
+    return authorizer
+
+
 def parse_acls(text: str, source: str) -> Authorizer:
-    """Parse an ACL document. Raises InvalidValue with the path of the offending value."""
+    """Parse an ACL document. Raises InvalidValue with the path of the offending value.
+
+    A stored policy may lack `permissive`. It then means true, as it did when it was stored.
+    """
     document = textfiles.parse_strict_json(FIELD, text, source=source)
     content = fields.json_object(
         FIELD, document, ["permissive", PUBLIC_QUEUE, LOGINS, *map(str, Action), *UNUSED]

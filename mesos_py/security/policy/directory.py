@@ -18,7 +18,7 @@ from mesos_py.base.atomic_files import write_durably
 from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
-from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.authorization.acl_file import parse_acl_file
 from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.tls.revocation import parse_revocations
@@ -30,7 +30,7 @@ FORMAT: Final = 1
 _MAX_DIGESTS: Final = 30_000
 POLICY_FILES: Final = {"acls": ACLS_FILE, "tokens": TOKENS_FILE, "crl": CRL_FILE}
 _PARSERS: Final[dict[str, Callable[[str, str], object]]] = {
-    "acls": parse_acls,
+    "acls": parse_acl_file,
     "tokens": parse_tokens,
     "crl": lambda text, source: parse_revocations("crl", source, text.encode()),
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.authorization.acl_file import parse_acl_file
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.flags import SecurityFlags
 from mesos_py.security.policy.contents import PolicyText, Rules
@@ -24,7 +24,7 @@ class PolicyFiles:
     def __init__(self, flags: SecurityFlags, tls: ServerTls | None) -> None:
         self._tls = tls
         self._permit_all = Authorizer()
-        self._acls = _load("acls", flags.acls, parse_acls)
+        self._acls = _load("acls", flags.acls, parse_acl_file)
         self._tokens = _load("tokens", flags.tokens, parse_tokens)
         self._lists: Reloadable[Revocations] | None = None
         if (path := flags.tls_crl_file) is not None:

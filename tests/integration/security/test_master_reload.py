@@ -52,7 +52,7 @@ def test_mesos_environment_variables_enable_tls_logins_acls_and_rate_limits(tmp_
         "MESOS_CREDENTIALS": f"file://{credentials}",
         "MESOS_AUTHENTICATE": "true",
         "MESOS_AUTHENTICATE_HTTP_READONLY": "true",
-        "MESOS_ACLS": json.dumps({"view_flags": [rule]}),
+        "MESOS_ACLS": json.dumps({"permissive": True, "view_flags": [rule]}),
         "MESOS_RATE_LIMITS": '{"limits": [{"principal": "marathon", "qps": 0.1, "capacity": 2}]}',
     }
     monkeypatch.setattr("tests.kit.cluster.environment", lambda: env)

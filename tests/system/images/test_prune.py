@@ -27,7 +27,7 @@ def prune_on(host, *names):
 
 def test_prune_needs_its_permission(tmp_path):
     acls = {"prune_images": [{"principals": {"type": "ANY"}, "images": {"type": "NONE"}}]}
-    with image_host(tmp_path, acls=json.dumps(acls)) as host:
+    with image_host(tmp_path, acls=json.dumps(acls | {"permissive": True})) as host:
         host.output("true")
         assert prune_on(host) == (403, 1)
 

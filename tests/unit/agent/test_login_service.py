@@ -27,7 +27,8 @@ async def test_logins_use_the_kernels_user_id_and_skip_a_lost_master(tmp_path, m
     monkeypatch.setattr(service.database, "report_login", lambda uid, *_: Report(f"<{uid}>", []))
     monkeypatch.setattr(service.LoginService, "_host", "h1")
     own = Authority.create(tmp_path / "s", ["h1"]).directory / "master"
-    flags = SecurityFlags(security_dir=own, acls='{"logins": {"hosts": ["h1"]}}')
+    acls = '{"permissive": true, "logins": {"hosts": ["h1"]}}'
+    flags = SecurityFlags(security_dir=own, acls=acls)
     keeper = PolicyKeeper(Guard(flags.with_security_defaults()))
     running = asyncio.create_task(service.LoginService(path, keeper, lambda: ["lost", "m2"]).run())
     await asyncio.sleep(0)

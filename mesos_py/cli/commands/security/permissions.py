@@ -176,11 +176,11 @@ def check(policy: Path, principal: str | None, action: str | None, target: str |
     Exits with 1 if the request is denied.
     """
     from mesos_py.config import textfiles
-    from mesos_py.security.authorization.acl_file import parse_acls
+    from mesos_py.security.authorization.acl_file import parse_acl_file
     from mesos_py.security.flags import ACLS_FILE, POLICY_DIR
 
     path = policy / POLICY_DIR / ACLS_FILE if policy.is_dir() else policy
-    authorizer = parse_acls(textfiles.read_text("acls", path), str(path))
+    authorizer = parse_acl_file(textfiles.read_text("acls", path), str(path))
     if principal is None:
         click.echo("valid")
         return Exit.OK

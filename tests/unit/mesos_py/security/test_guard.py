@@ -286,7 +286,8 @@ async def test_a_renewed_certificate_is_served_without_a_restart(authority):
 async def test_reload_of_an_invalid_security_policy_keeps_the_previous_one(authority):
     guard, path = Guard(flags_of(authority)), authority.policy / "acls.json"
     caller = guard.caller(None, None, None, "")
-    for content, allowed, stale in (("{", False, 1), ("{}", True, 0), (None, True, 1)):
+    steps = ("{", False, 1), ("{}", False, 1), ('{"permissive": true}', True, 0), (None, True, 1)
+    for content, allowed, stale in steps:
         path.unlink() if content is None else path.write_text(content)
         guard.reload()
         assert (caller.may(Action.VIEW_FLAGS), guard.stale_settings) == (allowed, stale)
