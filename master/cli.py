@@ -15,11 +15,13 @@ from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
 from master.security import warnings_of
 from mesos_py.base.network_mounts import work_dir_warnings
+from mesos_py.base.state_directories import state_directory
 from mesos_py.cli.daemon import BootCommand, unattended
 from mesos_py.config import flags as config
 from mesos_py.config import mesos_compat
 from mesos_py.election.zookeeper.security import exposure_warnings
 from mesos_py.election.zookeeper.url import parse_url
+from mesos_py.errors import InvalidValue
 from mesos_py.resources.names import spelling_warnings
 from mesos_py.security.reloading import is_world_readable
 from mesos_py.telemetry import logs
@@ -40,11 +42,13 @@ def command(**options: Any) -> None:
     flags, ignored = mesos_compat.from_command(
         TABLE, MasterFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
-    flags = review(flags, warnings.append)
+    flags = with_default_work_dir(review(flags, warnings.append))
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
     mesos_compat.tell(ignored, warnings)
     logs.setup(flags.log_level, flags.log_format)
+    if flags.work_dir is not None:
+        log.info("work directory", path=flags.work_dir)
     if problem := loader.activate():
         log.info("running as pure Python", reason=problem)
     else:
@@ -54,6 +58,21 @@ def command(**options: Any) -> None:
 
 command.table = TABLE
 command.flags_class = MasterFlags
+
+
+def with_default_work_dir(flags: MasterFlags) -> MasterFlags:
+    """Give a master that has no storage a work directory, so that a restart keeps the queue.
+
+    The directory is named after the port, which is how agents and clients find this master again.
+    With `--port 0` they cannot, so such a master is temporary. Raises InvalidValue.
+    """
+    if flags.work_dir is not None or flags.zk is not None or not flags.port:
+        return flags
+    try:
+        return replace(flags, work_dir=state_directory(f"master-{flags.port}"))
+    except RuntimeError:
+        reason = "is required, because this user has no home directory"
+        raise InvalidValue("work-dir", None, reason) from None
 
 
 def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:

@@ -180,7 +180,8 @@ class MasterFlags(
         group="High availability",
         help=(
             "Directory for the master's lock file, task history and, without zk, its registry. "
-            "Masters cannot share one"
+            "Masters cannot share one (default: ~/.local/state/mesos-py/master-PORT, or none with "
+            "zk or port 0)"
         ),
     )
     port_file: Path | None = flag(
