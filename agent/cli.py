@@ -13,6 +13,7 @@ import click
 
 from agent.app import serve
 from agent.daemon.default_limits import with_default_limits
+from agent.devices.flags import parse_kinds
 from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
@@ -101,8 +102,14 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
     absent, given = agent_flag.parse(flags.resources, flags.default_role)
     for warning in spelling_warnings("--resources", [*absent, *map(plain_name, given.names())]):
         warn(warning)
+    devices = flags.devices
+    if given.plain.scalar("gpus") and "gpus" not in parse_kinds(devices):
+        # Unless each task is given its own GPUs, they all use GPU 0.
+        devices = (*devices, "gpus")
     port = mesos_compat.grpc_port(flags, warn)
-    return replace(flags, isolation=isolation, containerizers=containerizers, port=port)
+    return replace(
+        flags, isolation=isolation, containerizers=containerizers, devices=devices, port=port
+    )
 
 
 def _is_closed(directory: Path) -> bool:

@@ -29,7 +29,8 @@ class DeviceFlags:
         kind=flags.text_list,
         group="Resources",
         help="Comma-separated resources to assign as devices, each with its CDI kind, as "
-        "gpus=nvidia.com/gpu. Without a kind, the units in --resources are numbered from 0",
+        "gpus=nvidia.com/gpu. Without a kind, the units in --resources are numbered from 0, which "
+        "is the default for gpus",
     )
     cdi_spec_dirs: tuple[str, ...] = flag(
         ("/etc/cdi", "/var/run/cdi"),

@@ -163,11 +163,6 @@ class DeviceManager:
                 raise HostNotReady("devices", f"{name}={kind}", self._shortage(kind, found))
             if kind and count > found:
                 raise HostNotReady("resources", f"{name}:{count:g}", self._shortage(kind, found))
-        if "gpus" in plain.scalars and "gpus" not in kinds:
-            log.warning(
-                "gpus is declared without --devices, so tasks that ignore MESOS_PY_DEVICES_GPUS "
-                "all use GPU 0; add --devices gpus=nvidia.com/gpu, or without CDI, --devices gpus"
-            )
         if unprotected := [n for n, kind in kinds.items() if not (kind and self.settings.enforced)]:
             log.warning(
                 "host processes can open each other's devices; enforcement needs a CDI kind in "

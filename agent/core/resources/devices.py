@@ -79,7 +79,7 @@ def _assign(s: AgentState, executor: Executor, spec: ContainerSpec) -> bool:
     for resource in pool.counts:
         if count := int(_count(resource, spec.holders)):
             chosen[resource] = pool.free(resource)[:count]
-            if len(chosen[resource]) < count and resource in pool.kinds:
+            if len(chosen[resource]) < count:
                 return False
     for resource, some in chosen.items():
         _hold(s, executor, resource, [each.name for each in some])
@@ -118,12 +118,9 @@ def settle(s: AgentState, now: Now) -> None:
     """Reclaim unused devices, retry launches that wait for devices, and update the master."""
     pool = s.devices
     for executor in pool.holders.values():
-        for resource, names in executor.devices.items():
-            if not executor.custom or (surplus := _surplus(resource, executor)) <= 0:
-                continue
-            if resource not in pool.kinds:
-                _hold(s, executor, resource, names[:-surplus])
-            elif not executor.tasks:
+        for resource in executor.devices:
+            is_idle = executor.custom and not executor.tasks
+            if is_idle and resource in pool.kinds and _surplus(resource, executor) > 0:
                 # Shut down the idle executor, because only its exit guarantees that it has closed
                 # the devices.
                 executors.shut_down(s, executor, now)

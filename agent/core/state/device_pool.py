@@ -93,18 +93,12 @@ def is_uuid(device_id: str) -> bool:
 
 
 class DevicePool:
-    """Tracks which container holds each device.
-
-    If `--devices` does not list `gpus`, GPU assignment is only advisory, because existing programs
-    choose their own GPUs. Containers are told their GPU indices, but no GPU is hidden and no launch
-    is delayed or refused.
-    """
+    """Tracks which container holds each device."""
 
     def __init__(self, settings: DeviceSettings, total: Resources) -> None:
         self.kinds, self.enforced = settings.kinds, settings.enforced
         scalars = total.plain.scalars
-        advisory = ["gpus"] if 0 < scalars.get("gpus", 0) <= MAX_DEVICES * MILLI else []
-        self.counts = {name: scalars.get(name, 0) // MILLI for name in (*self.kinds, *advisory)}
+        self.counts = {name: scalars.get(name, 0) // MILLI for name in self.kinds}
         self.inventory, self.measured = Inventory(), settings.measured
         # By device name.
         self.conditions: defaultdict[str, Condition] = defaultdict(Condition)

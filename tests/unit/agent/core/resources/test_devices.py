@@ -170,18 +170,6 @@ def test_running_executor_cannot_gain_devices_and_is_shut_down_to_free_them():
     assert withheld(world) == []
 
 
-def test_executor_gains_and_frees_gpus_without_the_devices_flag():
-    world = make({})
-    world.run(with_gpus(for_executor("a")), with_gpus(for_executor("b")))
-    world.subscribe("ex")
-    for name in "ab":
-        world.report("ex", status(name, pb.TASK_FINISHED))
-        assert (world.states(name), withheld(world)) == (["FINISHED"], [])
-    world.run(with_gpus(command("c"), 2))
-    assert "SHUTDOWN" not in world.executor_event_types("ex")
-    assert world.specs()[-1].command_environment["MESOS_PY_DEVICES_GPUS"] == "0,1"
-
-
 def test_fraction_of_a_device_is_refused():
     world, task = make({"fpgas": ""}), command("a")
     task.resources.extend(Resources.of(fpgas=0.5).to_proto())
