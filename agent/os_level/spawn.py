@@ -1,8 +1,8 @@
 """Spawning of a container's main process, with a precise error message on failure.
 
 posix_spawn is preferred because it costs half as much as fork. Fork is used when the child needs
-setup before exec: another user, cgroups, namespaces, rlimits or a terminal. It is also used on
-portable builds of Python, whose posix_spawn cannot start a session.
+setup before exec: another user, cgroups, namespaces, rlimits, a umask or a terminal. It is also used
+on portable builds of Python, whose posix_spawn cannot start a session.
 
 The warden imports this module, so its imports must stay small.
 """
@@ -23,6 +23,7 @@ from typing import Any, Final, NoReturn, NotRequired, TypedDict
 from agent.os_level import resolver, sandbox
 from agent.os_level.relay import fork_onto_pipes, fork_onto_terminal
 from agent.os_level.stdin_socket import StdinServer
+from mesos_py.base import umask
 
 # Reset every signal, because the parent shell, Python and the warden each ignore some.
 _TO_DEFAULT: Final = tuple(sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
@@ -139,6 +140,10 @@ class Spawner:
         relayed = "tty" in request or "stdin" in request or request.get("piped")
         forked = bool(special or request["rlimits"] or request.get("terminal") or relayed)
         exe, env = request["exe"], request["env"]
+        try:
+            forked = umask.of_task(env) != umask.USUAL or forked
+        except ValueError as error:
+            raise StartError(str(error)) from None
         candidates = _candidates(exe, env)
         failure: OSError | None = None
         for path in candidates:
@@ -293,6 +298,8 @@ def _child(
         for each in _TO_DEFAULT:
             signal.signal(each, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        if umask.VARIABLE in request["env"]:
+            os.umask(umask.of_task(request["env"]))
         os.execve(path, request["argv"], request["env"])
     except OSError as error:
         os.write(writing, f"{error.errno or errno.EIO} {stage}".encode())

@@ -24,6 +24,7 @@ from frameworks.mpi.requests import ProxyRequests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
 from mesos_py import MesosPyError, TaskInfo, TaskStatus, UnitLabels, command_task
+from mesos_py.base import umask
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.pools.task_secrets import add_secrets
 
@@ -167,13 +168,14 @@ class Attempt:
         settings, share = self._settings, self.shares[number]
         # The agent's default counts the CPUs of all ranks in the task.
         threads = max(1, int(settings.request.each.scalar("cpus")))
+        defaults = {"OMP_NUM_THREADS": str(threads), **umask.variables()}
         task = command_task(
             f"{settings.name}.{number}",
             f"mpi-{self._token[:8]}-{number}",
             share.agent_id,
             self._delivery.script + wrap_proxy(command.strip()),
             resources=scale_resources(settings.request.each, share.slots),
-            env={"OMP_NUM_THREADS": str(threads), **self.mismatch.env, **settings.env},
+            env={**defaults, **self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._delivery.uris],
             container=settings.container,

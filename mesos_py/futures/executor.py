@@ -14,6 +14,7 @@ from concurrent.futures import Executor, Future
 from types import CodeType
 from typing import Any, Final, ParamSpec, Self, TypeVar
 
+from mesos_py.base import umask
 from mesos_py.builders.containers import docker_container
 from mesos_py.builders.tasks import command_info
 from mesos_py.config import fields, textfiles
@@ -164,7 +165,7 @@ class ClusterExecutor(Executor):
             agent_timeout_s=seconds("agent_timeout", agent_timeout),
             max_tasks_per_child=max_tasks_per_child,
             python=worker_code.python_command(python) if python else [],
-            env=project_env | variables({} if env is None else env),
+            env=umask.variables() | project_env | variables({} if env is None else env),
             venv=venv,
             uris=as_list(uris),
             container=container,

@@ -18,6 +18,7 @@ from agent.devices.oci import apply_edits
 from agent.isolation.base import Preparation
 from agent.isolation.threads import THREADS_VARIABLE
 from agent.os_level.signalling.traps import TERM_TRAP
+from mesos_py.base import umask
 from mesos_py.errors import InvalidValue
 from mesos_py.model.images import DEFAULT_WORKDIR, normalize_path
 from mesos_py.v1 import types_pb2 as pb
@@ -94,7 +95,7 @@ def main_process(
         "env": _env(environment),
         "cwd": normalize_path(directory),
         "terminal": terminal,
-        **_credentials(user),
+        **_with_umask(_credentials(user), environment),
         "noNewPrivileges": confined,
         "rlimits": [
             {"type": RLIMITS[number], "soft": soft % 2**64, "hard": hard % 2**64}
@@ -171,6 +172,15 @@ def _credentials(user: Identity) -> Json:
     sets = ("bounding",) if user.uid else ("bounding", "effective", "permitted")
     ids = {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
     return {"user": ids, "capabilities": dict.fromkeys(sets, CAPABILITIES)}
+
+
+def _with_umask(process: Json, environment: Mapping[str, str]) -> Json:
+    if umask.VARIABLE not in environment:
+        return process
+    try:
+        return process | {"user": process["user"] | {"umask": umask.of_task(environment)}}
+    except ValueError as error:
+        raise InvalidValue("environment", environment[umask.VARIABLE], str(error)) from None
 
 
 def _env(variables: Mapping[str, str]) -> list[str]:

@@ -10,6 +10,7 @@ from typing import Any, Final
 import click
 
 from frameworks.flow.service.client import MAX_JOB_BYTES, JobRefused, QueueClient
+from mesos_py.base import umask
 from mesos_py.cli.env_option import variables_of
 from mesos_py.cli.running.spec_options import default_name
 from mesos_py.config import textfiles
@@ -35,6 +36,8 @@ def submit_job(state_dir: Path, options: dict[str, Any], *, wait: bool) -> int:
     if "env" in given and isinstance(job.get("env"), dict):
         given["env"] = job["env"] | given["env"]
     job |= given
+    if (private := umask.variables()) and isinstance(env := job.get("env", {}), dict):
+        job["env"] = private | env
     if "name" not in job:
         job["name"] = _default_name(job.get("command"))
     client = QueueClient(state_dir)

@@ -15,6 +15,7 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from mesos_py.base import umask
 from mesos_py.errors import MesosPyError, shown
 from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record, malformed
 
@@ -34,6 +35,7 @@ class Extractor:
     def __init__(self, records: Iterator[Record], warn: Callable[[str, str], None]) -> None:
         self._records = records
         self._warn = warn
+        self._permissions = _PERMISSIONS & ~umask.current()
         self.root = self._next(Kind.FILE, Kind.DIRECTORY)
 
     def extract(self, directory: Path, name: str) -> None:
@@ -90,7 +92,7 @@ class Extractor:
             with os.fdopen(fd, "wb") as out:
                 if not self.write_content(out, path):
                     return
-                os.fchmod(fd, record.mode & _PERMISSIONS)
+                os.fchmod(fd, record.mode & self._permissions)
                 if exists:
                     # Sync before replacing a file, or a power loss could destroy both versions.
                     os.fsync(fd)
@@ -106,7 +108,7 @@ class Extractor:
             raise OSError(errno.EEXIST, "a folder cannot replace a file or link")
         fd = os.open(record.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
         # If an earlier `cp` created this directory read-only, make it writable during the copy.
-        wanted = record.mode & _PERMISSIONS
+        wanted = record.mode & self._permissions
         unlock = mode == stat.S_IFDIR | wanted and not wanted & stat.S_IWUSR
         try:
             if unlock:

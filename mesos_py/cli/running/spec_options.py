@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from mesos_py.base import umask
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.running import stdio_options
 from mesos_py.cli.running.container_options import container_of, set_directory
@@ -53,6 +54,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     each = size_of(options)
     to_run = command_of(words, shell=shell, env=options["env"], uris=options["uris"])
+    _pass_umask(to_run)
     container = with_secrets(to_run, container_of(options), options)
     container = stdio_options.with_terminal(to_run, container, options)
     set_directory(to_run, container, options)
@@ -95,6 +97,13 @@ def spec_of(options: dict[str, Any]) -> Spec:
         venv=options.get("venv", False),
         outputs=options.get("outputs", ()),
     )
+
+
+def _pass_umask(to_run: CommandInfo) -> None:
+    variables = to_run.environment.variables
+    for name, value in umask.variables().items():
+        if all(each.name != name for each in variables):
+            variables.add(name=name, value=value)
 
 
 def charged(spec: Spec, *, quiet: bool) -> Spec:
