@@ -150,6 +150,7 @@ nav:
           - reference/tasks/secrets.md
           - reference/tasks/images.md
           - reference/tasks/gpus.md
+          - reference/tasks/default-size.md
           - reference/tasks/volumes.md
           - reference/tasks/stopping.md
           - reference/tasks/health-checks.md

@@ -87,3 +87,16 @@ def test_listing_names_a_holder_only_to_callers_that_may_see_the_work(world):
     assert (seen.holder.user, seen.holder.gpu_utilization) == ("ann", 80)
     assert seen.holder.end_time - world.now().wall_s == pytest.approx(3580, abs=2)
     assert (hidden.state, hidden.HasField("holder"), hidden.task_id) == ("allocated", False, "")
+
+
+def test_job_gets_the_current_default_memory_only_when_its_tasks_change(world):
+    job = {"name": "web", "type": "service", "command": "v1", "cpus": 2}
+    # Without agents, the stored definition has no `mem`, like those of earlier releases.
+    world.apply(job)
+    world.add_gpu_host(1, "cpus:16;mem:65536")
+    assert not world.apply(job)["changed"]
+
+    changes = world.apply(job := job | {"command": "v2"})["diff"]
+    assert {"field": "mem", "old": None, "new": 4096} in changes
+    world.add_gpu_host(1, "cpus:16;mem:16384")
+    assert not world.apply(job)["changed"]
