@@ -1,8 +1,8 @@
 """Spawning of a container's main process, with a precise error message on failure.
 
 posix_spawn is preferred because it costs half as much as fork. Fork is used when the child needs
-setup before exec: another user, cgroups, namespaces, rlimits, a umask or a terminal. It is also used
-on portable builds of Python, whose posix_spawn cannot start a session.
+setup before exec: another user, cgroups, namespaces, rlimits, a umask or a terminal. It is also
+used on portable builds of Python, whose posix_spawn cannot start a session.
 
 The warden imports this module, so its imports must stay small.
 """
