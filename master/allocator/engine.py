@@ -468,7 +468,12 @@ class Engine(Allocator):
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
     def queue(self, view: ClusterView, now_s: float) -> Sequence[Queued]:
-        waits = [wait for wait in self.scheduler.waits if not wait.is_guess]
+        waits = [
+            wait
+            for wait in self.scheduler.waits
+            if not wait.is_guess
+            and self.roster.contender(wait.contender.framework_id, wait.contender.role) is not None
+        ]
         return queue_of(self._recent_pass(view, now_s, waits), waits) if waits else ()
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
