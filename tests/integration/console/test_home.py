@@ -70,7 +70,8 @@ def test_home_shows_each_gpu_the_queue_and_the_users_own_work(sign_in, violation
 
 def test_owner_can_extend_hold_release_cancel_and_rerun_a_job(sign_in, lab):
     command = "[ $MESOS_PY_INSTANCE != 0 ] && exec sleep 600"
-    number = lab.submit("ann", "running", command=command, instances=3, parallel=1, timeout="1h")
+    fields = {"instances": 3, "parallel": 1, "timeout": "1h", "mem": 128}
+    number = lab.submit("ann", "running", command=command, **fields)
 
     def records():
         return lab.jobs["ann"].submission(number).records

@@ -143,7 +143,7 @@ def test_flow_scheduler_queue_preempts_explains_waiting_tasks_and_rejects_invali
         assert service.wait_for(urgent, "running")[0]["host"] == "node3"
         service.wait_for(low, *["running"] * 4, "waiting", "waiting")
         text = service.cli("explain", low).out.decode()
-        assert "none of 3 agents has cpus:1;mem:128 free (3 lack cpus)" in text
+        assert "none of 3 agents has cpus:1;mem:1024 free (3 lack cpus)" in text
         assert "last event: preempted on node3" in text
         assert service.json("explain", f"{urgent}.0")["costs"]["arc"] == 0
         assert re.search(r"low-2 +running +0 +2 +4 +0 +0", service.cli("status").out.decode())

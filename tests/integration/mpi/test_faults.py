@@ -39,7 +39,7 @@ def test_mpi_job_survives_a_master_restart_but_fails_when_an_agent_dies(cluster,
         )
         larger = cluster.cli("mpi", "run", "-n", "9", program)
         assert larger.code == 5
-        assert "needs 9 x (1 CPU, 128 MB); 2 agents have room for 8 when empty" in larger.err
+        assert "needs 9 x (1 CPU, 256 MB); 2 agents have room for 8 when empty" in larger.err
         cluster.agents[1].kill()
         code, err = parts.end()
         assert (code, "agent b" in err) == (4, True), err
