@@ -12,6 +12,8 @@ from typing import Any, Final
 import click
 
 from agent.app import serve
+from agent.daemon.default_limits import with_default_limits
+from agent.devices.flags import parse_kinds
 from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
@@ -60,14 +62,14 @@ def command(**options: Any) -> None:
     flags, useless = mesos_compat.from_command(
         TABLE, AgentFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
-    flags = review(flags, warnings.append)
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
+    # A stricter umask would keep tasks that run as other users from reaching their sandboxes and
+    # cgroups. Private files get explicit modes.
+    os.umask(0o022)
+    flags = review(with_default_limits(flags, warnings.append), warnings.append)
     mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
-    # A stricter umask would keep tasks that run as other users from reaching their sandboxes.
-    # Private files get explicit modes.
-    os.umask(0o022)
     export_insecure(flags)
     asyncio.run(serve(flags))
 
@@ -102,8 +104,14 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
     absent, given = agent_flag.parse(flags.resources, flags.default_role)
     for warning in spelling_warnings("--resources", [*absent, *map(plain_name, given.names())]):
         warn(warning)
+    devices = flags.devices
+    if given.plain.scalar("gpus") and "gpus" not in parse_kinds(devices):
+        # Unless each task is given its own GPUs, they all use GPU 0.
+        devices = (*devices, "gpus")
     port = mesos_compat.grpc_port(flags, warn)
-    return replace(flags, isolation=isolation, containerizers=containerizers, port=port)
+    return replace(
+        flags, isolation=isolation, containerizers=containerizers, devices=devices, port=port
+    )
 
 
 def _is_closed(directory: Path) -> bool:

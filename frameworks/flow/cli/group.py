@@ -178,7 +178,7 @@ def serve(master: str | None, **options: Any) -> None:
     "--mem",
     callback=note_size,
     metavar="SIZE",
-    help="Memory per task in MB, or with a unit.  [default: 128]",
+    help="Memory per task in MB, or with a unit.  [default: up to 4GB per CPU]",
 )
 @click.option(
     "--disk", callback=note_size, metavar="SIZE", help="Disk per task in MB, or with a unit."

@@ -38,7 +38,8 @@ def test_malformed_request_is_refused_by_name(world, gpus):
         ("cpus:16;mem:65536", {}, (4, 16384)),
         ("cpus:16;mem:65536", {"mem": 128}, (4, 128)),
         ("cpus:2;mem:256", {}, (1, 128)),
-        ("cpus:16;mem:65536", {"gpus": 0}, (1, 128)),
+        ("cpus:16;mem:65536", {"gpus": 0}, (1, 2048)),
+        ("cpus:16;mem:65536", {"cpus": 16}, (16, 32768)),
     ],
 )
 def test_gpus_bring_default_cpus_and_memory_that_fit_the_agent(world, host, given, size):
@@ -86,3 +87,16 @@ def test_listing_names_a_holder_only_to_callers_that_may_see_the_work(world):
     assert (seen.holder.user, seen.holder.gpu_utilization) == ("ann", 80)
     assert seen.holder.end_time - world.now().wall_s == pytest.approx(3580, abs=2)
     assert (hidden.state, hidden.HasField("holder"), hidden.task_id) == ("allocated", False, "")
+
+
+def test_job_gets_the_current_default_memory_only_when_its_tasks_change(world):
+    job = {"name": "web", "type": "service", "command": "v1", "cpus": 2}
+    # Without agents, the stored definition has no `mem`, like those of earlier releases.
+    world.apply(job)
+    world.add_gpu_host(1, "cpus:16;mem:65536")
+    assert not world.apply(job)["changed"]
+
+    changes = world.apply(job := job | {"command": "v2"})["diff"]
+    assert {"field": "mem", "old": None, "new": 4096} in changes
+    world.add_gpu_host(1, "cpus:16;mem:16384")
+    assert not world.apply(job)["changed"]
