@@ -39,6 +39,8 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 MAX_REQUEST_IDS: Final = changes.MAX_REQUEST_IDS
 
 _Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
+_Read: TypeAlias = Callable[[State, Caller, Mapping[str, str]], Json | list[Json]]
+_JOB_READS: Final = ("", "history", "export")
 _FOR_MASTER: Final = {"/queue": queue.listing, "/jobs:metrics": listing.for_metrics}
 _OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))
 # Maps (method, action) to the handler and the body fields that the handler accepts.
@@ -71,27 +73,20 @@ def handle(
     scheduler.read_clock()
     if scope is not None or f"{path}/".startswith(("/submissions/", "/submissions:")):
         return submissions.handle(scheduler, caller, method, path, query, body, scope)
-    if (method, path) == ("GET", "/endpoints"):
-        return _endpoints(s, caller, query_of(query, "job", "port", "after", "format"))
-    if (method, path) == ("GET", RESOLVE_PATH):
-        return resolving.resolve(s, caller, query)
+    if method == "GET" and path in _READS:
+        return _READS[path](s, caller, query)
     name, _, action = path.removeprefix("/jobs/").partition(":")
     is_job = path.startswith("/jobs/")
     own = naming.lookup(s, caller.principal, name) if (method, action) in _OPEN_TO_OWNER else None
     own = own if own is not None and access.is_own(caller, own) else None
-    if is_job and method == "GET" and action in ("", "history", "export"):
+    if is_job and method == "GET" and action in _JOB_READS:
         return _read(s, caller, own or access.find(s, caller, name), action, query)
-    if (method, path) == ("GET", "/jobs"):
-        kind = query_of(query, "type").get("type")
-        return listing.of_all(s, caller) if kind is None else listing.of_type(s, caller, kind)
     query_of(query)
     if (method, path) == ("POST", "/jobs"):
         known = "job", "secrets", "defaults", "dry_run", "files_user", "owner", "keep_instances"
         return _apply(scheduler, caller, body_of(body, *known))
     if method == "GET" and path in _FOR_MASTER and caller is UNRESTRICTED:
         return _FOR_MASTER[path](s)
-    if (method, path) == ("GET", "/volumes"):
-        return volumes.listing(s, caller)
     if (method, path) == ("POST", "/volumes:forget"):
         return volumes.forget(s, caller, body_of(body, "id", "role"))
     if not is_job or (method, action) not in _CHANGES:
@@ -124,7 +119,18 @@ def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, s
     return {"version": version.number, "job": version.document}
 
 
+def _jobs(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
+    kind = query_of(query, "type").get("type")
+    return listing.of_all(s, caller) if kind is None else listing.of_type(s, caller, kind)
+
+
+def _volumes(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
+    query_of(query)
+    return volumes.listing(s, caller)
+
+
 def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | list[Json]:
+    query = query_of(query, "job", "port", "after", "format")
     name, port = query.get("job"), query.get("port")
     if caller.may_all(Action.VIEW_CONTAINERS):
         # Let a monitoring identity discover the endpoints of all services, even if it may not read
@@ -135,6 +141,21 @@ def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | lis
         return endpoints.listing(jobs, port)
     fields.refuse(query, ("after",), "does not apply to format=prometheus")
     return endpoints.targets(jobs, port)
+
+
+_READS: Final[dict[str, _Read]] = {
+    "/jobs": _jobs,
+    "/volumes": _volumes,
+    "/endpoints": _endpoints,
+    RESOLVE_PATH: resolving.resolve,
+}
+# Every path that answers GET. Tests read all of them after each step of a random history.
+READ_PATHS: Final = (
+    *_READS,
+    *_FOR_MASTER,
+    *(f"/jobs/{{name}}:{action}".removesuffix(":") for action in _JOB_READS),
+    *submissions.READS,
+)
 
 
 def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:

@@ -3,13 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from frameworks.jobs.core.api.inputs import query_of
 from frameworks.jobs.core.api.submissions import actions, queries, submitting
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.state.state import State
 from mesos_py.errors import NotFound
 from mesos_py.security.caller import Caller
+
+
+def _limits(s: State, caller: Caller, query: Mapping[str, str], scope: int | None) -> Json:
+    if scope is not None:
+        raise queries.out_of_scope(caller, "GET /submissions/limits", scope)
+    return submitting.time_limits(s, caller, query_of(query, "role").get("role", "*"))
+
+
+READS: Final = {"/submissions": queries.listing, "/submissions/limits": _limits}
 
 
 def handle(
@@ -24,8 +35,8 @@ def handle(
     """Handle a request. If `scope` is set, allow access only to the submission with that number."""
     s = scheduler.state
     number, _, action = path.removeprefix("/submissions/").partition(":")
-    if (method, path) == ("GET", "/submissions"):
-        return queries.listing(s, caller, query, scope)
+    if method == "GET" and path in READS:
+        return READS[path](s, caller, query, scope)
     is_action = method == "POST" and path.startswith("/submissions/") and action in actions.ALL
     if scope is not None and not (
         is_action and action in actions.FOR_TASKS and number == str(scope)
@@ -40,7 +51,4 @@ def handle(
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)
-    if (method, path) == ("GET", "/submissions/limits"):
-        query_of(query, "role")
-        return submitting.time_limits(s, caller, query.get("role", "*"))
     raise NotFound("route", f"{method} /jobs/v1{path}")
