@@ -83,7 +83,8 @@ MAX_AGENTS: Final = 600
 NEXT_PART_S: Final = 0.02
 MAX_EXPLAINED_NEEDS: Final = 5
 # A scheduling pass over a long queue is slow. With more than MANY_WAITS queue entries, `explain`
-# caches the result of a pass for REUSE_PER_WAIT_S per entry.
+# caches the result of a pass for REUSE_PER_WAIT_S per entry. A pass looks up the roles, frameworks
+# and agents that it names, so every event that can remove one of them discards the cached pass.
 MANY_WAITS: Final = 20
 REUSE_PER_WAIT_S: Final = 0.01
 
@@ -208,6 +209,7 @@ class Engine(Allocator):
 
     def _policy_changed(self, role: str, policy: RolePolicy) -> None:
         self.roster.set_policy(role, policy)
+        self._explained = None
         self.scheduler.reach_index.stale = True
         if not self._policies_changed:
             # Resources that nobody could use may be usable now.
@@ -247,6 +249,7 @@ class Engine(Allocator):
         if self._agents.pop(agent_id, None) is None:
             return
         self.scheduler.forget_agent(agent_id)
+        self._explained = None
         self._open.pop(agent_id, None)
         self._dirty.pop(agent_id, None)
         self._deferred.pop(agent_id, None)
@@ -279,6 +282,7 @@ class Engine(Allocator):
     def _apply(self, change: RosterChange) -> None:
         for contender in change.deactivated:
             self._filters.clear(contender.refusals)
+            self._explained = None
         for contender in change.woken:
             self._awake[contender] = None
 
@@ -458,7 +462,9 @@ class Engine(Allocator):
         ).skips(framework_id)
 
     def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
-        waits = [w for w in self.scheduler.waits if w.contender.framework_id == framework_id]
+        waits = [
+            w for w in self._waits_now(view, now_s) if w.contender.framework_id == framework_id
+        ]
         done = self._recent_pass(view, now_s, waits) if waits else None
         texts = (
             Decision(f"{reasons.subject(wait)}: {why}", wait.need.name)
@@ -468,8 +474,13 @@ class Engine(Allocator):
         return list(dict.fromkeys(islice(texts, MAX_EXPLAINED_NEEDS)))
 
     def queue(self, view: ClusterView, now_s: float) -> Sequence[Queued]:
-        waits = [wait for wait in self.scheduler.waits if not wait.is_guess]
+        waits = [wait for wait in self._waits_now(view, now_s) if not wait.is_guess]
         return queue_of(self._recent_pass(view, now_s, waits), waits) if waits else ()
+
+    def _waits_now(self, view: ClusterView, now_s: float) -> Iterable[Wait]:
+        """Return the queue without the work that has started or left since the last cycle."""
+        self.scheduler.refresh(view, now_s)
+        return self.scheduler.waits
 
     def _recent_pass(self, view: ClusterView, now_s: float, waits: Iterable[Wait]) -> Pass:
         """Return a dry run of the scheduling pass, reusing a recent one if the queue is long."""
@@ -484,14 +495,7 @@ class Engine(Allocator):
         """Run a scheduling pass on a copy of the accounting state, to explain why tasks wait."""
         rules = self._dry_run_rules(view)
         rules.now_s = now_s
-        # The queue dates from the last allocation cycle. Skip the entries of frameworks that have
-        # left their role since then.
-        waits = [
-            wait
-            for wait in self.scheduler.current(rules, now_s)
-            if self.roster.contender(wait.contender.framework_id, wait.contender.role) is not None
-        ]
-        policy = self.make_policy(view, rules, waits, now_s)
+        policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
         return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
 
     def _dry_run_rules(self, view: ClusterView) -> Headroom:

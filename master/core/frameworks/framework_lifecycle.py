@@ -517,3 +517,5 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     c.retire(framework)
     c.counters["frameworks_removed"] += 1
     c.allocator.tell(alloc.FrameworkRemoved(framework_id))
+    # The framework may have had bookings, which keep resources idle until the next cycle.
+    c.request_allocation(now)
