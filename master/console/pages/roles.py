@@ -69,6 +69,8 @@ async def roles(query: Query) -> Json:
     exact = query.text("name")
     names = [each for each in policies if exact in ("", each)]
     found, page = await searchable(query, names, str, orders, "name").records(query)
+    # The selection from a long list is cached on its own, so it can name roles that have ended.
+    found = [each for each in found if each in policies]
     pacer, rows, past = Pacer(), [], past_usage.by_role(c, found, query.view)
     for role in found:
         policy = policies[role]

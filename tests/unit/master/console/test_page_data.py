@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
-from master.console import cache
-from master.console.pages import task_details
+from master.console import cache, paging
+from master.console.pages import roles, task_details
 from master.console.paging import Query
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.actions import Action
@@ -118,3 +118,19 @@ async def test_paused_task_is_shown_as_paused_with_the_reason(scene):
     page = await scene.page("task", framework=framework.id, id="t")
     assert (page["state"], page["paused_seconds"], page["resumes_in"]) == ("LENDING", 5, 60)
     assert page["note"] == "It runs more slowly while it lends its CPUs for short work."
+
+
+async def test_long_role_list_omits_a_role_that_ended_after_the_page_was_selected(
+    scene, monkeypatch
+):
+    monkeypatch.setattr(paging, "SMALL_LIST", 0)
+    monkeypatch.setattr(cache, "MIN_AGE_S", float("inf"))
+    scene.world.framework("bob", role="bob")
+    ann = scene.world.framework("ann", role="ann")
+    assert [row["name"] for row in (await scene.page("roles"))["rows"]] == ["ann", "bob"]
+
+    ann.call(type=sched.Call.TEARDOWN)
+    # The report on all roles is refreshed before the selection is.
+    del scene.cache._entries["roles", scene.query().view.key]
+
+    assert [row["name"] for row in (await roles.roles(scene.query("roles")))["rows"]] == ["bob"]
