@@ -23,6 +23,14 @@ class Scenario:
         # By number and index: the requeues, and the state in which the index was seen to end.
         self.requeues, self.ended = Counter(), {}
 
+    def run(self):
+        self.submit()
+        steps = [self.submit, self.act, self.crash, self.world.fail_over]
+        for step in self.random.choices(steps, [4, 6, 2, 0.5], k=40):
+            step()
+            self.world.run_for(self.random.choice([0, 0.003, 0.1, 2, 6]))
+            self.check()
+
     def submit(self):
         pick = self.random.choice
         fields = pick([{}, {}, {"gang": True}, {"parallel": 1}, {"max_failures": 2}])
@@ -103,12 +111,7 @@ def test_records_match_what_ran_and_nothing_is_left_behind(seed, monkeypatch):
     monkeypatch.setattr(state, "FRAMEWORK_WIDTH", 3)
     scenario = Scenario(seed)
     world = scenario.world
-    scenario.submit()
-    steps = [scenario.submit, scenario.act, scenario.crash, world.fail_over]
-    for step in scenario.random.choices(steps, [4, 6, 2, 0.5], k=40):
-        step()
-        world.run_for(scenario.random.choice([0, 0.003, 0.1, 2, 6]))
-        scenario.check()
+    scenario.run()
     for number in scenario.counts:
         scenario.check_end(number)
     world.run_for(120)
