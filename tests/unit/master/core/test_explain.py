@@ -110,7 +110,11 @@ def test_explain_reports_the_unanswered_offer_that_covers_a_resource_need(world)
     framework = world.framework()
     framework.offers()
     need(framework, "cpus:4")
-    assert findings(framework)[0].startswith("it holds 1 offer that it has not answered")
+    before_cycle = findings(framework)[:2]
+    world.settle()
+    assert findings(framework)[:2] == before_cycle
+    assert before_cycle[0].endswith("the framework has not used that room yet")
+    assert before_cycle[1].startswith("it holds 1 offer that it has not answered")
 
 
 # ---- How the framework stands ------------------------------------------------------------------
