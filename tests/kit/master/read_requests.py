@@ -28,7 +28,7 @@ class Subjects(NamedTuple):
 
 
 def operator_calls(subjects):
-    """Yield each call that changes nothing: without a payload, and once for each kind of subject."""
+    """Yield each read-only call without a payload, and once for each kind of subject."""
     framework = {"framework_id": {"value": subjects.framework}}
     payloads = (
         framework,

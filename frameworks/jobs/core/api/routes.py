@@ -129,6 +129,10 @@ def _volumes(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
     return volumes.listing(s, caller)
 
 
+def _resolve(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
+    return resolving.resolve(s, caller, query)
+
+
 def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | list[Json]:
     query = query_of(query, "job", "port", "after", "format")
     name, port = query.get("job"), query.get("port")
@@ -147,14 +151,14 @@ _READS: Final[dict[str, _Read]] = {
     "/jobs": _jobs,
     "/volumes": _volumes,
     "/endpoints": _endpoints,
-    RESOLVE_PATH: resolving.resolve,
+    RESOLVE_PATH: _resolve,
 }
 # Every path that answers GET. Tests read all of them after each step of a random history.
 READ_PATHS: Final = (
     *_READS,
     *_FOR_MASTER,
     *(f"/jobs/{{name}}:{action}".removesuffix(":") for action in _JOB_READS),
-    *submissions.READS,
+    *submissions.READ_PATHS,
 )
 
 

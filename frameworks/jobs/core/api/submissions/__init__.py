@@ -14,13 +14,13 @@ from mesos_py.errors import NotFound
 from mesos_py.security.caller import Caller
 
 
-def _limits(s: State, caller: Caller, query: Mapping[str, str], scope: int | None) -> Json:
-    if scope is not None:
-        raise queries.out_of_scope(caller, "GET /submissions/limits", scope)
+def _limits(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
     return submitting.time_limits(s, caller, query_of(query, "role").get("role", "*"))
 
 
-READS: Final = {"/submissions": queries.listing, "/submissions/limits": _limits}
+# The listing is routed separately, because it is the only read that a job's credential may make.
+_READS: Final = {"/submissions/limits": _limits}
+READ_PATHS: Final = ("/submissions", *_READS)
 
 
 def handle(
@@ -35,8 +35,8 @@ def handle(
     """Handle a request. If `scope` is set, allow access only to the submission with that number."""
     s = scheduler.state
     number, _, action = path.removeprefix("/submissions/").partition(":")
-    if method == "GET" and path in READS:
-        return READS[path](s, caller, query, scope)
+    if (method, path) == ("GET", "/submissions"):
+        return queries.listing(s, caller, query, scope)
     is_action = method == "POST" and path.startswith("/submissions/") and action in actions.ALL
     if scope is not None and not (
         is_action and action in actions.FOR_TASKS and number == str(scope)
@@ -51,4 +51,6 @@ def handle(
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)
+    if method == "GET" and path in _READS:
+        return _READS[path](s, caller, query)
     raise NotFound("route", f"{method} /jobs/v1{path}")
