@@ -3,13 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from frameworks.jobs.core.api.inputs import query_of
 from frameworks.jobs.core.api.submissions import actions, queries, submitting
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
+from frameworks.jobs.core.state.state import State
 from mesos_py.errors import NotFound
 from mesos_py.security.caller import Caller
+
+
+def _limits(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
+    return submitting.time_limits(s, caller, query_of(query, "role").get("role", "*"))
+
+
+# The listing is routed separately, because it is the only read that a job's credential may make.
+_READS: Final = {"/submissions/limits": _limits}
+READ_PATHS: Final = ("/submissions", *_READS)
 
 
 def handle(
@@ -40,7 +51,6 @@ def handle(
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)
-    if (method, path) == ("GET", "/submissions/limits"):
-        query_of(query, "role")
-        return submitting.time_limits(s, caller, query.get("role", "*"))
+    if method == "GET" and path in _READS:
+        return _READS[path](s, caller, query)
     raise NotFound("route", f"{method} /jobs/v1{path}")
