@@ -18,11 +18,11 @@ from frameworks.mpi.core.shared import NEED
 from frameworks.mpi.core.streams import Chunk, ReportParser
 from frameworks.mpi.files import Delivery, FileServer
 from frameworks.mpi.launcher import Launcher
+from frameworks.mpi.network import JobNetwork
 from frameworks.mpi.output import Output
 from frameworks.mpi.ranks import wrap_proxy, wrap_rank
 from frameworks.mpi.requests import ProxyRequests
 from frameworks.mpi.settings import Settings
-from frameworks.runtime.addresses import own_address
 from mesos_py import MesosPyError, TaskInfo, TaskStatus, UnitLabels, command_task
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.pools.task_secrets import add_secrets
@@ -86,7 +86,8 @@ class Attempt:
 
     async def _start_launcher(self) -> list[TaskInfo]:
         settings = self._settings
-        address = settings.address or own_address(self._agents[0].address, "--address")
+        network = JobNetwork(settings, self._agents)
+        address = network.address
         program = wrap_rank(
             settings.program,
             token=self._token.encode(),
@@ -98,10 +99,10 @@ class Attempt:
         agent_command = await self._requests.listen()
         launch = Launch(hosts, address, program, self._token.encode(), agent_command)
         self._launcher = Launcher(settings.backend, launch, self._requests, self._on_text)
-        await self._launcher.start()
+        await self._launcher.start(network.launcher_guard())
         self._delivery = self._files.start(address)
         commands = await self._wait_for_commands(self._launcher)
-        return [self._task(number, command) for number, command in enumerate(commands)]
+        return [self._task(number, each, network) for number, each in enumerate(commands)]
 
     def begin(self, tasks: Sequence[TaskInfo]) -> job.Job:
         """Create the job state and start monitoring the launcher and the agents."""
@@ -163,17 +164,18 @@ class Attempt:
                 each.cancel()
             await asyncio.gather(collected, ended, return_exceptions=True)
 
-    def _task(self, number: int, command: str) -> TaskInfo:
+    def _task(self, number: int, command: str, network: JobNetwork) -> TaskInfo:
         settings, share = self._settings, self.shares[number]
         # The agent's default counts the CPUs of all ranks in the task.
         threads = max(1, int(settings.request.each.scalar("cpus")))
+        defaults = {"OMP_NUM_THREADS": str(threads), **network.rank_variables()}
         task = command_task(
             f"{settings.name}.{number}",
             f"mpi-{self._token[:8]}-{number}",
             share.agent_id,
-            self._delivery.script + wrap_proxy(command.strip()),
+            self._delivery.script + wrap_proxy(network.guarded_proxy(command.strip())),
             resources=scale_resources(settings.request.each, share.slots),
-            env={"OMP_NUM_THREADS": str(threads), **self.mismatch.env, **settings.env},
+            env={**defaults, **self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._delivery.uris],
             container=settings.container,

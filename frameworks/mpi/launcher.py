@@ -7,7 +7,7 @@ import contextlib
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from frameworks.mpi.backends.base import Backend, Launch
@@ -38,9 +38,9 @@ class Launcher:
         self._process: asyncio.subprocess.Process | None = None
         self._pumps: list[asyncio.Task[None]] = []
 
-    async def start(self) -> None:
-        """Start the launcher. Raises MesosPyError if it is not installed."""
-        argv = self._backend.argv(self._launch)
+    async def start(self, guard: Sequence[str]) -> None:
+        """Start the launcher under a guard command. Raises MesosPyError if it is not installed."""
+        argv = [*guard, *self._backend.argv(self._launch)]
         # Hydra sends its whole environment to the proxies, and ours may hold the user's login.
         inherited = {k: v for k, v in os.environ.items() if k not in identity.VARIABLES}
         self._process = await asyncio.create_subprocess_exec(

@@ -79,6 +79,10 @@ class Backend(ABC):
     lost_peer: ClassVar[Collection[int]] = ()
     # Whether the launcher reports which ranks have called MPI_Init.
     tells_who_entered: ClassVar[bool] = False
+    # Whether a proxy has ports of its own, through which it starts commands.
+    proxy_listens: ClassVar[bool] = False
+    # Whether proxies connect to the launcher over loopback if `Launch.address` says so.
+    can_use_loopback: ClassVar[bool] = True
 
     def program(self) -> str:
         """Return the launcher's path. Raises MesosPyError if it is not installed."""

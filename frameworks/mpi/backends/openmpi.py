@@ -52,6 +52,7 @@ class OpenMpi(Backend):
     # OPAL_ERR_SILENT: the proxy failed to initialize and logged the reason in its sandbox.
     unbegun: ClassVar[Collection[int]] = (213,)
     tells_who_entered: ClassVar[bool] = True
+    proxy_listens: ClassVar[bool] = True
 
     def for_version(self, text: str) -> Backend:
         supported = f"Open MPI {_OLDEST}.0 or later is required"
@@ -128,6 +129,7 @@ class OpenMpi5(OpenMpi):
 
     # MPI_ERR_UNKNOWN, raised for a closed socket.
     lost_peer: ClassVar[Collection[int]] = (14,)
+    can_use_loopback: ClassVar[bool] = False
 
     def runtime_options(self, launch: Launch) -> list[str]:
         settings = {

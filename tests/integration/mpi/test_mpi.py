@@ -11,7 +11,10 @@ from pathlib import Path
 import psutil
 import pytest
 
+from frameworks.mpi.backends.named import BACKENDS
 from tests.kit.cluster import Cluster
+from tests.kit.listeners import NOBODY, assert_dropped, assert_only_loopback, listening, ports_of
+from tests.kit.local import LIMIT_S
 from tests.kit.mpi.jobs import (
     KILLABLE_MPIS,
     MPICH,
@@ -20,8 +23,11 @@ from tests.kit.mpi.jobs import (
     RunningJob,
     end,
     end_of,
+    gated,
+    guards_below,
     killed_on_exit,
     run,
+    waiting_ranks,
 )
 from tests.kit.mpi.programs import build
 from tests.kit.waiting import until
@@ -236,3 +242,41 @@ def test_mpi_job_with_shared_state_scheduling_launches_through_a_transaction(clu
     ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])
     assert (ended.code, sorted(ended.out.decode().splitlines())) == (0, ring(7)), ended.err
     assert cluster.metrics()["master/commits/committed"] > before
+
+
+def test_mpi_job_on_one_agent_listens_only_on_loopback_and_its_ranks_not_at_all(
+    cluster, mpi, program, tmp_path
+):
+    options = ("-n", "2", "--placement", "pack", *SMALL)
+    with killed_on_exit(job := run(cluster, mpi, *options, program, f"*:mid:{tmp_path}")):
+        until(lambda: (tmp_path / "0").exists() and (tmp_path / "1").exists(), LIMIT_S)
+        assert not listening(*(int((tmp_path / rank).read_text()) for rank in "01"))
+        # The guards hold all ports, so none can be reached without their check.
+        guards = guards_below(job.pid, *(each.process.pid for each in cluster.agents))
+        assert len(guards) == (1 if mpi is MPICH else 2)
+        for guard in guards:
+            assert not listening(*(each.pid for each in guard.children()))
+            if BACKENDS[mpi.name]().installed().can_use_loopback:
+                assert_only_loopback(guard.pid)
+        job.terminate()
+        end(job)
+
+
+@pytest.mark.needs("root")
+def test_mpi_launcher_and_proxies_refuse_another_account_and_the_job_continues(
+    cluster, mpi, program, tmp_path
+):
+    job = run(cluster, mpi, "-n", "2", *APART, *SMALL, *gated(tmp_path, program))
+    with killed_on_exit(job):
+        waiting_ranks(tmp_path, 2)
+        guards = guards_below(job.pid, *(each.process.pid for each in cluster.agents))
+        assert len(guards) == (1 if mpi is MPICH else 3)
+        for guard in guards:
+            ports = ports_of(guard)
+            assert ports
+            for _, port in ports:
+                assert_dropped("127.0.0.1", port, uid=NOBODY)
+        (tmp_path / "go").touch()
+        (ended,) = end(job)
+    assert (ended.code, ended.out.count(b"of 2: 1")) == (0, 2), ended
+    assert f"refused a connection from user {NOBODY} on this host" in ended.err

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -121,12 +121,13 @@ class RunningJob:
         self.ranks = [psutil.Process(int(file.read_text())) for file in files]
         self.keepers = [parent_of(rank) for rank in self.ranks]
         self.proxies = [parent_of(keeper) for keeper in self.keepers]
-        (self.launcher,) = psutil.Process(self.wrapper.pid).children()
+        (self.guard,) = psutil.Process(self.wrapper.pid).children()
+        (self.launcher,) = self.guard.children()
         names = {each.name() for each in self.proxies} | {self.launcher.name()}
         assert len(names) == 2, names
         assert names <= mpi.processes, names
         self.pids = [each.pid for each in [*self.ranks, *self.keepers, *self.proxies]]
-        self.pids.append(self.launcher.pid)
+        self.pids += [self.launcher.pid, self.guard.pid]
 
     def close(self) -> None:
         """Kill the job, which would otherwise disturb later tests."""
@@ -138,3 +139,25 @@ class RunningJob:
         _, err = self.wrapper.communicate(timeout=LIMIT_S)
         until(lambda: all(map(gone, self.pids)))
         return self.wrapper.returncode, err.decode()
+
+
+def gated(directory: Path, *command: str) -> list[str]:
+    """Return a command that leaves a file named after its PID, and waits for the file `go`."""
+    script = ': >"$0/pid-$$"; until [ -e "$0/go" ]; do sleep 0.05; done; exec "$@"'
+    return ["sh", "-c", script, str(directory), *command]
+
+
+def waiting_ranks(directory: Path, count: int) -> list[psutil.Process]:
+    """Wait until `count` copies of a `gated` command have started, and return them."""
+    until(lambda: len(list(directory.glob("pid-*"))) == count, LIMIT_S)
+    return [psutil.Process(int(each.name[4:])) for each in directory.glob("pid-*")]
+
+
+def guards_below(*pids: int) -> list[psutil.Process]:
+    """Return the guards of MPI launchers among the descendants of these processes."""
+    found = []
+    for each in (child for pid in pids for child in psutil.Process(pid).children(recursive=True)):
+        with suppress(psutil.NoSuchProcess):
+            if each.name().startswith("python") and "mpi_guard" in " ".join(each.cmdline()):
+                found.append(each)
+    return found

@@ -1,4 +1,4 @@
-"""MPI jobs across multi-homed hosts, one of which is partitioned."""
+"""MPI jobs across multi-homed hosts, with strangers and partitions."""
 
 import ipaddress
 import time
@@ -12,7 +12,17 @@ import pytest
 
 from tests.kit.local import LIMIT_S
 from tests.kit.mpi.hosts import EVERYWHERE, MpiHosts, mpi_hosts
-from tests.kit.mpi.jobs import KILLABLE_MPIS, RunningJob
+from tests.kit.mpi.jobs import (
+    KILLABLE_MPIS,
+    MPICH,
+    OPENMPI,
+    RunningJob,
+    end,
+    gated,
+    killed_on_exit,
+    run,
+    waiting_ranks,
+)
 from tests.kit.mpi.programs import build
 from tests.kit.waiting import until
 
@@ -53,6 +63,19 @@ def addresses(process: psutil.Process) -> tuple[set[str], set[str]]:
 def _dotted(address: str) -> str:
     """Convert a /proc address, with reversed bytes and a port, to dotted notation."""
     return str(ipaddress.IPv4Address(bytes.fromhex(address.partition(":")[0])[::-1]))
+
+
+@pytest.mark.parametrize("mpi", [MPICH, OPENMPI], ids=lambda mpi: mpi.name)
+def test_mpi_run_accepts_the_jobs_hosts_and_refuses_another(cluster, mpi, tmp_path):
+    command = gated(tmp_path, str(build(tmp_path, mpi.compiler)))
+    options = ("-n", "2", "--placement", "one-per-agent", *BY_NETWORK)
+    with killed_on_exit(job := cluster.head.inside(lambda: run(cluster, mpi, *options, *command))):
+        waiting_ranks(tmp_path, 2)
+        cluster.assert_guards_refuse_a_stranger(job.pid, count=1 if mpi is MPICH else 3)
+        (tmp_path / "go").touch()
+        (ended,) = end(job)
+    assert (ended.code, ended.out.count(b"of 2: 1")) == (0, 2), ended
+    assert f"refused a connection from {cluster.network.hosts['master'].address}." in ended.err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, ids=lambda mpi: mpi.name)

@@ -1,0 +1,110 @@
+"""The guard of MPI launchers, around small programs that stand in for a launcher."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import psutil
+import pytest
+
+from frameworks.runtime import mpi_guard
+from tests.kit.listeners import NOBODY, assert_dropped, ports_of
+from tests.kit.waiting import LIMIT_S, gone, until
+
+# Tells each peer its port number. The arguments are the process's name and the socket's timeout.
+SERVER = """
+import socket, sys
+with open("/proc/self/comm", "w") as name:
+    name.write(sys.argv[1])
+with socket.create_server(("", 0)) as server:
+    server.settimeout(eval(sys.argv[2]))
+    print(server.getsockname()[1], flush=True)
+    for _ in range(3):
+        connection, peer = server.accept()
+        connection.sendall(b"%d" % peer[1])
+        connection.close()
+sys.stdin.read()
+"""
+
+
+@contextmanager
+def guarded(*command, peers="", **options):
+    argv = [*mpi_guard.HERE, *mpi_guard.arguments([], loopback=True), *command]
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    env = os.environ | {mpi_guard.PEERS_VARIABLE: peers}
+    with subprocess.Popen(argv, env=env, text=True, **pipes, **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@contextmanager
+def server(name="mpiexec", timeout_s=None, peers=""):
+    with guarded(sys.executable, "-ISc", SERVER, name, repr(timeout_s), peers=peers) as process:
+        yield psutil.Process(process.pid), int(process.stdout.readline())
+
+
+def assert_served(port, count=1, uid=-1):
+    peers = [socket.socket() for _ in range(count)]
+    try:
+        for peer in peers:
+            os.fchown(peer.fileno(), uid, -1)
+            peer.settimeout(LIMIT_S)
+            peer.connect(("127.0.0.1", port))
+        assert [int(peer.recv(9)) for peer in peers] == [peer.getsockname()[1] for peer in peers]
+    finally:
+        for peer in peers:
+            peer.close()
+
+
+@pytest.mark.parametrize("timeout_s", [None, LIMIT_S], ids=["blocking", "polling"])
+def test_guard_moves_a_launchers_port_to_loopback_and_closes_it_with_the_launcher(timeout_s):
+    with server(timeout_s=timeout_s) as (guard, port):
+        assert ports_of(guard) == [("127.0.0.1", port)]
+        assert not ports_of(*guard.children())
+        assert_served(port, count=3)
+        until(lambda: not ports_of(guard))
+
+
+def test_guard_leaves_the_ports_of_other_programs_alone():
+    with server("rank") as (guard, port):
+        assert ports_of(*guard.children()) == [("0.0.0.0", port)]
+        assert_served(port)
+
+
+@pytest.mark.needs("root")
+def test_guard_admits_another_account_only_if_the_variable_names_it():
+    with server(peers="10.0.0.0/8, 1234") as (_, port):
+        assert_dropped("127.0.0.1", port, uid=NOBODY)
+        assert_served(port, uid=1234)
+    with server(peers="127.0.0.0/8") as (_, port):
+        assert_dropped("127.0.0.1", port, uid=NOBODY)
+    with server(peers=mpi_guard.ANY) as (_, port):
+        assert_served(port, uid=NOBODY)
+
+
+@pytest.mark.parametrize(("script", "code"), [("exit 7", 7), ("kill -TERM $$", -signal.SIGTERM)])
+def test_guard_exits_like_its_command(script, code):
+    with guarded("sh", "-c", script) as process:
+        assert process.wait(LIMIT_S) == code
+
+
+def test_guard_forwards_signals_and_its_command_dies_with_it():
+    script = "trap 'echo signalled' USR1; echo $$; while :; do read -r _; done"
+    with guarded("sh", "-c", script) as process:
+        pid = int(process.stdout.readline())
+        process.send_signal(signal.SIGUSR1)
+        assert process.stdout.readline() == "signalled\n"
+    until(lambda: gone(pid))
+
+
+def test_guard_that_cannot_intercept_calls_does_not_run_its_command():
+    # Linux allows only one supervisor for a process.
+    with guarded(*mpi_guard.HERE, "loopback", "", "echo", "ran") as process:
+        out, err = process.communicate(timeout=LIMIT_S)
+    assert (process.returncode, out) == (1, "")
+    assert f"set {mpi_guard.PEERS_VARIABLE}=" in err
