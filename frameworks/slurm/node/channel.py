@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -74,12 +75,9 @@ async def connect(sandbox: str, host: str, port: int) -> Channel:
 
 
 async def listen(
-    sandbox: str, port: int, handle: Callable[[Channel], Awaitable[None]]
+    sandbox: str, host: str, port: int, handle: Callable[[Channel], Awaitable[None]]
 ) -> asyncio.Server:
-    """Accept connections from the job's other nodes.
-
-    Listen on all interfaces, because the host's own name may resolve to a loopback address.
-    """
+    """Accept connections from the job's other nodes, which know this node as `host`."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -89,8 +87,15 @@ async def listen(
         finally:
             writer.close()
 
+    listener, tls = _bind(host, port), _context(sandbox, is_server=True)
+    return await asyncio.start_server(serve, sock=listener, ssl=tls, limit=MAX_LINE, backlog=1024)
+
+
+def _bind(host: str, port: int) -> socket.socket:
+    # The nodes of `mesos-py local` are named after loopback addresses.
+    if re.fullmatch(r"127(\.\d+){3}", host):
+        return socket.create_server((host, port))
+    # Otherwise use all interfaces, because a host may resolve its own name to a loopback address.
     has_both = socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if has_both else socket.AF_INET
-    listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_both)
-    tls = _context(sandbox, is_server=True)
-    return await asyncio.start_server(serve, sock=listener, ssl=tls, limit=MAX_LINE, backlog=1024)
+    return socket.create_server(("", port), family=family, dualstack_ipv6=has_both)

@@ -9,6 +9,7 @@ from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import OutOfMemory, SlurmError
 from frameworks.slurm.node import host, limits, memory, shells
+from frameworks.slurm.node.mpi import guards
 from frameworks.slurm.node.registry import Registry
 
 _STOPS = {signal.SIGTERM, signals.PREEMPTION}
@@ -165,6 +166,7 @@ def _run(task: Variables) -> int:
     for_steps |= {"gpus": task.get("CUDA_VISIBLE_DEVICES", ""), "mem": task["MESOS_TASK_MEM"]}
     for_steps["gpu-ids"] = task.get("MESOS_PY_DEVICES_GPUS", "")
     variables, registry = host.restore_variables(settings, task) | job, Registry(sandbox)
+    variables["PATH"] = guards.wrap_launchers(sandbox, variables["PATH"], for_steps)
     shells.save_profile(sandbox, job | {"PATH": variables["PATH"]}, settings["chdir"])
     if "holder" in settings:
         shell, stderr = _start_holder(registry, settings["holder"]), 2

@@ -18,13 +18,14 @@ ENTRY = [
 ]
 
 
-def _quoted(text: str) -> str:
+def quoted(text: str) -> str:
+    """Quote a word for the shell. Importing `shlex` would delay the start of every job."""
     return "'" + text.replace("'", "'\\''") + "'"
 
 
 def path_code(commands: str) -> str:
     """Return shell code that adds the directory `commands` to PATH if it is missing."""
-    return f"case :$PATH: in *:{_quoted(commands)}:*) ;; *) PATH={_quoted(commands)}:$PATH;; esac"
+    return f"case :$PATH: in *:{quoted(commands)}:*) ;; *) PATH={quoted(commands)}:$PATH;; esac"
 
 
 def with_commands(
@@ -56,10 +57,8 @@ def for_script(interpreter: list[str], commands: str) -> list[str]:
 
 def save_profile(sandbox: str, variables: Variables, directory: str) -> None:
     """Write the file that ENTRY reads. A variable that the command already has is kept."""
-    lines = [
-        f'[ "${{{name}+set}}" ] || export {name}={_quoted(v)}' for name, v in variables.items()
-    ]
-    lines += [f"PATH={_quoted(variables['PATH'])}", f"cd {_quoted(directory)} 2>/dev/null"]
+    lines = [f'[ "${{{name}+set}}" ] || export {name}={quoted(v)}' for name, v in variables.items()]
+    lines += [f"PATH={quoted(variables['PATH'])}", f"cd {quoted(directory)} 2>/dev/null"]
     with open(draft := f"{sandbox}/{_PROFILE}.new", "wb") as file:
         file.write(os.fsencode("\n".join(lines)))
     os.replace(draft, f"{sandbox}/{_PROFILE}")

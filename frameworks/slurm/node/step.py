@@ -11,12 +11,13 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
+from frameworks.runtime import mpi_guard
 from frameworks.slurm.core import environment, step_options, steps, values
 from frameworks.slurm.core.environment import IN_STEP, Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, limits
-from frameworks.slurm.node.mpi import detection
+from frameworks.slurm.node.mpi import detection, guards
 from frameworks.slurm.node.registry import Registry
 from frameworks.slurm.node.running import AWAITED, RunningStep
 from frameworks.slurm.node.streams import Streams
@@ -55,8 +56,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
             commands = step_options.multi_prog(text, len(tasks), argv[1:])
         variables = [base | step.variables(number, tasks, rank) for rank in range(len(tasks))]
         path = f"{job.get('commands', os.path.dirname(sys.argv[0]))}:{own.get('PATH', os.defpath)}"
-        of_job = _slurm_part(whole) | base | {"PATH": path}
-        world = _join_mpi(options, commands[0], variables, of_job, stack)
+        of_job = _slurm_part(whole) | base | {"PATH": guards.without_wrappers(path)}
+        world = _join_mpi(options, commands[0], variables, of_job, job, stack)
         if "pty" in options and IN_STEP not in own:
             # The steps that are typed in an interactive shell share out the job as in a script.
             del variables[0][IN_STEP]
@@ -137,6 +138,7 @@ def _join_mpi(
     argv: list[str],
     variables: list[Variables],
     of_job: Variables,
+    job: Variables,
     stack: contextlib.ExitStack,
 ) -> World | None:
     """Add MPI's variables to those of each task, and return the world if the tasks need one."""
@@ -149,9 +151,13 @@ def _join_mpi(
     if launcher := detection.launcher_for(argv, of_job, kind, len(variables)):
         from frameworks.slurm.node.mpi.world import World
 
-        world = World(launcher, [each["SLURMD_NODENAME"] for each in variables], of_job)
+        hosts = [each["SLURMD_NODENAME"] for each in variables]
+        world = World(launcher, hosts, of_job, job)
         stack.callback(world.close)
         added = world.ranks()
+        if len(set(hosts)) == 1:
+            defaults = mpi_guard.ONE_HOST_VARIABLES.items()
+            added = [{k: of_job.get(k, v) for k, v in defaults} | each for each in added]
     for each, more in zip(variables, added, strict=True):
         each.update(more)
     return world
@@ -174,6 +180,7 @@ def _become(
             host.execute(argv, environment.for_step(variables, here, task.gpus, task.step_gpus))
         from frameworks.slurm.node import stand_in
 
+        argv = guards.on_other_node(argv, job) if task.node else argv
         request = stand_in.request_for(argv, variables, own_limits, pty=pty)
         request |= {"gpus": task.gpus, "step-gpus": task.step_gpus}
         port = int(job["ports"].split(",")[task.node]) if task.node else 0

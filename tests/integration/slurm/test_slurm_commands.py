@@ -189,7 +189,8 @@ async def test_node_refuses_the_key_of_another_job(tmp_path):
         finally:
             peer.close()
 
-    async with await channel.listen(str(tmp_path / "own"), 0, lambda c: c.send("hello")) as server:
+    listening = channel.listen(str(tmp_path / "own"), "127.0.0.1", 0, lambda c: c.send("hello"))
+    async with await listening as server:
         port = server.sockets[0].getsockname()[1]
         assert await greeting("own", port) == "hello"
         with pytest.raises(OSError):  # noqa: PT011

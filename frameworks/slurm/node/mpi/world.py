@@ -22,10 +22,12 @@ from frameworks.slurm.core import environment
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import host
+from frameworks.slurm.node.mpi import guards
 from frameworks.slurm.node.mpi.detection import Launcher
 from frameworks.slurm.node.mpi.placeholder import MARK
 
 _START_S, _STOP_S, _POLL_S = 120, 5, 0.2
+_LOOPBACK = "127.0.0.1"
 _REPORT = re.compile(MARK + rb" ([0-9]+) (\S+)\s*\n")
 
 
@@ -44,27 +46,42 @@ class World:
         launcher: The program to run.
         hosts: The host of each rank.
         variables: The job's environment, whose PATH starts with the Slurm commands.
+        job: The job, from `Registry.job`.
     """
 
-    def __init__(self, launcher: Launcher, hosts: list[str], variables: Variables) -> None:
+    def __init__(
+        self, launcher: Launcher, hosts: list[str], variables: Variables, job: Variables
+    ) -> None:
         self._launcher, self._size = launcher, len(hosts)
         self._hosts = tempfile.NamedTemporaryFile("w", dir=variables[environment.JOB_DIRECTORY])  # noqa: SIM115
-        lines = _hydra_hosts(hosts) if launcher.kind == "pmi2" else hosts
-        print(*lines, sep="\n", file=self._hosts, flush=True)
-        if launcher.kind == "pmi2":
-            words = ["-pmi-port", "-launcher", "slurm", "-f", self._hosts.name]
+        is_hydra = launcher.kind == "pmi2"
+        words = ["-pmi-port"] if is_hydra else ["--allow-run-as-root", "--bind-to", "none"]
+        is_local = set(hosts) == {job["SLURM_JOB_NODELIST"].partition(",")[0]}
+        if is_local:
+            # A launcher that sees no Slurm job starts the placeholders itself, and needs only
+            # loopback to reach them.
+            variables = {k: v for k, v in variables.items() if not k.startswith("SLURM")}
+            if is_hydra:
+                words += ["-launcher", "fork", "-localhost", _LOOPBACK]
+                words += ["-hosts", f"{_LOOPBACK}:{self._size}"]
+            else:
+                words += ["--oversubscribe"]
         else:
-            words = ["--allow-run-as-root", "--bind-to", "none", "--map-by", "seq:OVERSUBSCRIBE"]
-            words += ["--hostfile", self._hosts.name]
+            print(*(_hydra_hosts(hosts) if is_hydra else hosts), sep="\n", file=self._hosts)
+            self._hosts.flush()
+            if is_hydra:
+                words += ["-launcher", "slurm", "-f", self._hosts.name]
+            else:
+                words += ["--map-by", "seq:OVERSUBSCRIBE", "--hostfile", self._hosts.name]
         # The launcher starts its daemons with the first srun on PATH. If Open MPI were called by
         # its full path, it would search its own directory first.
         directory, name = os.path.split(launcher.path)
         commands, _, rest = variables["PATH"].partition(":")
         own = {environment.IN_STEP: environment.FOR_MPI, "PATH": f"{commands}:{directory}:{rest}"}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
+        words += ["-n", str(self._size), *host.python_command("mpi.placeholder")]
         self.process = subprocess.Popen(
-            [name, *words, "-n", str(self._size), *host.python_command("mpi.placeholder")],
-            executable=launcher.path,
+            [*guards.command(job, loopback=is_local), name, *words],
             env=variables | own,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
