@@ -180,7 +180,8 @@ class Call:
 
     def _add(self, how: int, source: socket.socket, target: int, flags: int) -> int:
         request = bytearray(_ADDITION.pack(self._id, how, source.fileno(), target, flags))
-        return fcntl.ioctl(self._notifications, _ADD_DESCRIPTOR, request)
+        descriptor: int = fcntl.ioctl(self._notifications, _ADD_DESCRIPTOR, request)
+        return descriptor
 
     def _answer(self, result: int, error: int, flags: int) -> None:
         fcntl.ioctl(self._notifications, _SEND, _RESPONSE.pack(self._id, result, error, flags))
