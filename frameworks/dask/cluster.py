@@ -178,8 +178,8 @@ class MesosCluster(SpecCluster):
             upload_exclude: Shell patterns for names to leave out of uploaded folders.
             host: Address at which workers reach the scheduler. Defaults to this machine's address
                 on the route to the master.
-            security: Dask's TLS settings, or True for a temporary certificate, which is the default
-                on a secure cluster.
+            security: Dask's TLS settings, or True for a temporary certificate, which is the
+                default. Only a cluster without security allows False, which turns TLS off.
             identity: Credentials for the master. Defaults to `Identity.from_environment()`.
             scheduler_options: Arguments for `distributed.Scheduler`.
             worker_options: JSON-serializable arguments for `distributed.Nanny`.

@@ -42,6 +42,7 @@ _SERVER_OPTIONS: Final = (
     *("needs_workdir", "serializers", "timeout"),
 )
 _ADDRESS_OPTIONS: Final = ("host", "interface", "contact_address")
+_SCHEME_OPTIONS: Final = ("protocol", "host", "contact_address")
 _WORKER_TLS_FIELDS: Final = (
     *("tls_ca_file", "tls_worker_cert", "tls_worker_key"),
     *("tls_ciphers", "tls_min_version", "tls_max_version"),
@@ -93,10 +94,14 @@ def container_of(image: str | None, mounts: list[str]) -> ContainerInfo | None:
 
 def choose_security(security: Security | bool | None, cluster_is_secure: bool) -> Security:
     """Return the TLS settings. Raises InvalidValue if they are too weak for the cluster."""
-    if security is True or (security is None and cluster_is_secure):
+    if security is None:
+        # Dask's ports run code for any peer that they admit. Without security, TLS settings in
+        # dask.config serve as well as a temporary certificate.
+        security = cluster_is_secure or not Security().require_encryption
+    if security is True:
         temporary: Security = Security.temporary()
         return temporary
-    if not isinstance(security, Security | bool | None):
+    if not isinstance(security, Security | bool):
         raise InvalidValue("security", security, "must be True, False or a distributed.Security")
     chosen = security or Security()
     if cluster_is_secure and not chosen.require_encryption:
@@ -120,6 +125,10 @@ def scheduler_settings(
             raise InvalidValue(field, "...", "must require encryption on a secure cluster")
         if name == "interface" and value and host:
             raise InvalidValue(field, value, "cannot be combined with host")
+        is_plain = name in _SCHEME_OPTIONS and str(value).partition("://")[0] in ("tcp", "ws")
+        if is_plain and security.require_encryption:
+            reason = "is not encrypted; use TLS or, on a cluster without security, security=False"
+            raise InvalidValue(field, value, reason)
     return {
         "host": host,
         "port": 0,

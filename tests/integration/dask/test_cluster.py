@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import ssl
 import sys
 import time
 import urllib.error
@@ -21,6 +22,7 @@ from mesos_py import MesosPyError, Refused, Resources
 from mesos_py.v1 import maintenance_pb2
 from tests.kit.cluster import Cluster
 from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
+from tests.kit.listeners import assert_only_loopback
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, until
 from tests.kit.workers import kill_agent, resources, retiring, workers
@@ -116,6 +118,28 @@ def test_dask_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
             cluster.scale(1)
             until(lambda: len(names(cluster)) == 1)
             assert client.gather([future, other]) == [value, other_value]
+
+
+def test_dask_cluster_without_security_refuses_a_peer_without_its_certificate(tmp_path):
+    async def use(mesos):
+        async with (
+            dask_cluster(mesos, n_workers=1, asynchronous=True) as c,
+            Client(c, asynchronous=True) as client,
+        ):
+            assert await client.submit(sum, [1, 2]) == 3
+            assert_only_loopback(mesos.agents[0].process.pid)
+            (worker,) = c.scheduler.workers.values()
+            stranger = Security.temporary().get_connection_args("client")
+            # The stranger trusts any server, so only the server can refuse the connection.
+            stranger["ssl_context"].verify_mode = ssl.CERT_NONE
+            for address in (c.scheduler_address, worker.address, worker.nanny):
+                assert address.startswith("tls://127.0.0.1:")
+                with pytest.raises(OSError, match=r"(?i)alert|closed|handshake"):
+                    await connect(address, **stranger)
+
+    with Cluster(tmp_path) as mesos:
+        mesos.start_agent()
+        asyncio.run(use(mesos))
 
 
 def test_secure_dask_cluster_turns_on_tls_and_hides_the_keys(tmp_path):

@@ -79,8 +79,23 @@ def test_only_changed_and_portable_configuration_reaches_workers():
     assert not {"scheduler", "hook", "dataframe"} & set(config)
 
 
-def test_encryption_cannot_be_turned_off_on_a_secure_cluster():
-    assert not settings.choose_security(None, False).require_encryption
+def test_tls_settings_in_dask_config_are_used_on_a_cluster_without_security():
+    given = {"distributed.comm.require-encryption": True, "distributed.comm.tls.ca-file": "ca.pem"}
+    with dask.config.set(given):
+        assert settings.choose_security(None, False).tls_ca_file == "ca.pem"
+
+
+@pytest.mark.parametrize("options", [{"protocol": "tcp"}, {"contact_address": "tcp://head:8786"}])
+def test_plaintext_scheduler_option_is_refused_unless_tls_is_off(options):
+    with pytest.raises(InvalidValue, match="security=False"):
+        settings.scheduler_settings(options, None, Security(require_encryption=True), private=False)
+    found = settings.scheduler_settings(options, None, Security(), private=False)
+    assert found.items() >= options.items()
+
+
+def test_encryption_is_the_default_and_cannot_be_turned_off_on_a_secure_cluster():
+    assert not settings.choose_security(False, False).require_encryption
+    assert settings.choose_security(None, False).require_encryption
     assert settings.choose_security(None, True).require_encryption
     for weak in (False, Security()):
         with pytest.raises(InvalidValue, match="must require encryption"):
