@@ -65,7 +65,7 @@ DEFAULT_CORES: Final = Property(
     "spark.deploy.defaultCores", types.integer, 0, "Default of spark.cores.max", _positive
 )
 UI_PORT: Final = Property("spark.master.ui.port", types.integer, 0, "Default of --ui-port", _port)
-AUTHENTICATE: Final = Property("spark.authenticate", types.boolean, False, "Require the secret")
+AUTHENTICATE: Final = Property("spark.authenticate", types.boolean, True, "Require the secret")
 SHUFFLE_SERVICE: Final = Property("spark.shuffle.service.enabled", types.boolean, False, "Refused")
 ROLE: Final = Property("spark.mesos.role", types.text, "*", "Role to request resources for")
 USER: Final = Property("spark.mesos_py.user", types.text, "", "Unix user of the workers")
@@ -108,14 +108,15 @@ _ELASTIC: Final = {
     "spark.stage.maxConsecutiveAttempts": "10",
     "spark.stage.ignoreDecommissionFetchFailure": "true",
 }
-_SECURE: Final = {
-    "spark.authenticate": "true",
+# Spark's ports run code for any peer that they admit.
+_AUTHENTICATED: Final = {
+    AUTHENTICATE.name: "true",
     "spark.network.crypto.enabled": "true",
     "spark.network.crypto.authEngineVersion": "2",
     "spark.network.crypto.saslFallback": "false",
-    # The driver's UI has no login, and shows queries and data paths.
-    "spark.ui.enabled": "false",
 }
+# The driver's UI has no login, and shows queries and data paths.
+_SECURE: Final = {"spark.ui.enabled": "false"}
 # Unlike the default cipher, GCM detects tampering. It breaks jobs in releases without SPARK-56227.
 _GCM: Final = {"spark.network.crypto.cipher": "AES/GCM/NoPadding"}
 _GCM_SINCE: Final = (4, 3)
@@ -193,15 +194,16 @@ def cluster_conf(
 
     Raises InvalidValue.
     """
-    sizing = Sizing.of(conf)
+    sizing, authenticates = Sizing.of(conf), AUTHENTICATE.of(conf)
     result = {
         **(_SECURE if secure else {}),
-        **(_GCM if secure and release >= _GCM_SINCE else {}),
+        **(_AUTHENTICATED if authenticates else {}),
+        **(_GCM if authenticates and release >= _GCM_SINCE else {}),
         CORES.name: str(sizing.cores),
         MEMORY.name: f"{sizing.heap_mb}m",
         **conf,
     }
-    if AUTHENTICATE.of(result):
+    if authenticates:
         result[SECRET] = result.get(SECRET) or secret
     elif secure:
         raise InvalidValue(

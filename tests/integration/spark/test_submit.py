@@ -1,19 +1,46 @@
 """Real Spark applications on clusters of their own."""
 
+import contextlib
+import re
 import signal
+import socket
+import struct
 
+import psutil
 import pytest
 
 from mesos_py import Resources
 from mesos_py.base.local_hosts import local_hostname
 from tests.kit.cluster import Cluster
 from tests.kit.engines import filled
-from tests.kit.listeners import assert_only_loopback
-from tests.kit.spark.commands import JOB, QUICK, finish, spark, started
+from tests.kit.listeners import assert_only_loopback, ports_of
+from tests.kit.spark.commands import JOB, LIMIT_S, QUICK, finish, spark, started
 from tests.kit.waiting import until
 from tests.kit.workers import kill_agent, resources, workers
 
 pytestmark = pytest.mark.needs("java")
+
+
+def answer_to_a_request(address):
+    # A frame's length, the type RpcRequest, a request ID, and the body with its length.
+    request = struct.pack(">qbqi4s", 25, 3, 1, 4, b"none")
+    with socket.create_connection(address, LIMIT_S) as peer:
+        peer.sendall(request)
+        return peer.recv(300)
+
+
+def assert_daemons_demand_the_secret(*roots):
+    """Assert that the Spark master and both workers take a request for a failed login."""
+    processes = [p for root in roots for p in psutil.Process(root.pid).children(recursive=True)]
+    daemons = []
+    for each in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            if each.name() == "java" and re.search("deploy.(master|worker)", str(each.cmdline())):
+                daemons.append(each)
+    assert len(daemons) == 3
+    for daemon in daemons:
+        # The other port is the web UI.
+        assert b"Unknown challenge" in b"".join(map(answer_to_a_request, ports_of(daemon)))
 
 
 def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
@@ -25,6 +52,7 @@ def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
             # The program itself asks for a heap of 600 MB.
             assert resources(mesos, victim) == Resources.of(cpus=1, mem=600 + 384 + 256 + 320)
             assert_only_loopback(submit.process.pid, *(each.process.pid for each in mesos.agents))
+            assert_daemons_demand_the_secret(submit.process, *(a.process for a in mesos.agents))
 
             kill_agent(mesos, host)
             submit.until(lambda: "spark-worker-3" in started(tmp_path))

@@ -130,14 +130,22 @@ def test_ui_port_properties_do_not_override_the_daemons_command_lines():
     assert settings.ignored_properties(conf) == ["spark.worker.ui.port"]
 
 
-def test_a_secure_cluster_turns_on_authentication_and_encryption():
-    assert settings.SECRET not in cluster_conf({})
-    assert cluster_conf({"spark.authenticate": "true"})[settings.SECRET] == "generated"
-    assert cluster_conf({settings.SECRET: "mine"}, secure=True)[settings.SECRET] == "mine"
-    daemons = settings.daemon_conf(cluster_conf({"spark.master.rest.enabled": "true"}, secure=True))
+@pytest.mark.parametrize("secure", [False, True])
+def test_authentication_and_encryption_are_on_by_default(secure):
+    assert cluster_conf({}, secure=secure)[settings.SECRET] == "generated"
+    assert cluster_conf({settings.SECRET: "mine"}, secure=secure)[settings.SECRET] == "mine"
+    assert ("spark.ui.enabled" in cluster_conf({}, secure=secure)) == secure
+    conf = cluster_conf({"spark.master.rest.enabled": "true"}, secure=secure)
+    daemons = settings.daemon_conf(conf)
     assert daemons["spark.authenticate"] == daemons["spark.network.crypto.enabled"] == "true"
     assert daemons["spark.master.rest.enabled"] == "false"
     assert "generated" not in daemons.values()
+
+
+def test_turning_off_authentication_without_security_also_turns_off_encryption():
+    conf = cluster_conf({"spark.authenticate": "false"})
+    assert settings.SECRET not in conf
+    assert not [name for name in conf if name.startswith("spark.network.crypto.")]
 
 
 def test_gcm_cipher_is_enabled_only_on_spark_versions_that_support_it():
