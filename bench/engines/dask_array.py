@@ -57,7 +57,8 @@ def main(size: int, master: str | None, scheduler_file: str | None, out: Path) -
         if master is not None:
             from frameworks.dask import MesosCluster
 
-            cluster = stack.enter_context(MesosCluster(master, n_workers=WORKERS))
+            # The manual setup has no TLS either.
+            cluster = stack.enter_context(MesosCluster(master, n_workers=WORKERS, security=False))
         client = stack.enter_context(Client(cluster, scheduler_file=scheduler_file))
         client.wait_for_workers(WORKERS)
         start_s = time.monotonic()

@@ -39,7 +39,8 @@ def _run_job(
         argv += ["--conf", f"spark.driver.host={LOOPBACK}"]
     else:
         argv = [sys.executable, "-m", "mesos_py.cli", "spark", "submit", "--master", master]
-        argv += ["--num-executors", str(WORKERS)]
+        # The manual setup has no encryption either.
+        argv += ["--num-executors", str(WORKERS), "--conf", "spark.authenticate=false"]
     output: dict[str, Any] = running.run(
         "job", [*argv, str(_JOB), str(rows), str(WORKERS)], TIMEOUT_S
     )
