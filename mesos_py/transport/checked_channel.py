@@ -47,11 +47,11 @@ class CheckedChannel:
     """Wraps a blocking or asyncio channel. If `check` raises OSError, a call is UNAVAILABLE."""
 
     def __init__(self, channel: Any, check: Callable[[], None]) -> None:
-        self._channel = channel
+        self._wrapped = channel
         self._check = check
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._channel, name)
+        found = getattr(self._wrapped, name)
         if name not in _METHOD_KINDS:
             return found
         return lambda *args, **options: partial(self._call, name, found(*args, **options))
@@ -62,7 +62,7 @@ class CheckedChannel:
                 self._check()
         except OSError:
             try_to_connect = False
-        return self._channel.get_state(try_to_connect)
+        return self._wrapped.get_state(try_to_connect)
 
     def _call(self, kind: str, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
         try:
@@ -79,10 +79,10 @@ class CheckedChannel:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._channel.close()
+        self._wrapped.close()
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self._channel.close()
+        await self._wrapped.close()

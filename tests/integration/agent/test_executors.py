@@ -49,7 +49,8 @@ def connect():
     out, leave = queue.Queue(), False
     channel = grpc.insecure_channel(os.environ["MESOS_PY_EXECUTOR_ENDPOINT"])
     say(C.SUBSCRIBE, subscribe=C.Subscribe(protocol_version=int(os.environ.get("SPEAKS", "1"))))
-    for events in ExecutorServiceStub(channel).Subscribe(calls(out)):
+    login = [("authorization", "Bearer " + os.environ["MESOS_EXECUTOR_AUTHENTICATION_TOKEN"])]
+    for events in ExecutorServiceStub(channel).Subscribe(calls(out), metadata=login):
         for event in events.events:
             print(E.Type.Name(event.type), event.error.message, flush=True)
             if event.type == E.LAUNCH:

@@ -61,6 +61,8 @@ async def test_executor_gets_the_same_environment_variables_as_on_mesos(master, 
     first, second = agent.output("ex").splitlines()[:2]
     found, sandbox = json.loads(first), str(agent.sandbox("ex"))
     assert all(found.pop(name) for name in ("HOME", "USER", "LOGNAME", "TMPDIR"))
+    # Mesos sets this variable too if it authenticates executors.
+    assert found.pop("MESOS_EXECUTOR_AUTHENTICATION_TOKEN")
     # Ignore the variable that Python adds and those specific to mesos-py.
     for name in ("LC_CTYPE", "MESOS_PY_FILES_URL", "MESOS_PY_EXECUTOR_ENDPOINT"):
         found.pop(name, None)

@@ -17,7 +17,7 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import executor_pb2, operator_pb2, scheduler_pb2
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import ON, Cluster
 from tests.kit.framework import Framework
 from tests.kit.master.raw_peers import RawAgent, RawScheduler, framework_info
 from tests.kit.waiting import gone
@@ -301,17 +301,18 @@ def test_registering_an_existing_agent_id_from_another_host_is_refused(cluster):
     ],
 )
 def test_agent_refuses_an_executor_that_it_never_launched_or_that_has_a_newer_protocol(
-    cluster, version, expected
+    tmp_path, version, expected
 ):
-    """Subscribe as an executor that was never launched, or with a newer protocol."""
+    """Subscribe without a token, which only an agent with --insecure accepts."""
     text = (
         'calls { type: SUBSCRIBE framework_id { value: "f" } executor_id { value: "e" } '
         f"subscribe {{ protocol_version: {version} }} }}"
     )
     calls = text_format.Parse(text, executor_pb2.Calls())
-    socket = cluster.directory / "a" / "executors.sock"
-    with grpc.insecure_channel(f"unix:{socket}") as channel:
-        batches = list(ExecutorServiceStub(channel).Subscribe(iter([calls]), timeout=60))
+    with Cluster(tmp_path) as cluster:
+        socket = cluster.start_agent(insecure=ON).work_dir / "executors.sock"
+        with grpc.insecure_channel(f"unix:{socket}") as channel:
+            batches = list(ExecutorServiceStub(channel).Subscribe(iter([calls]), timeout=60))
     (event,) = [event for batch in batches for event in batch.events]
     assert event.type == executor_pb2.Event.ERROR
     assert expected in event.error.message

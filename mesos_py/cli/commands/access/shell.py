@@ -47,9 +47,7 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
     "registry_config": {
         "help": "With --image: a Docker config.json with credentials for the pull."
     },
-    "own_network": {
-        "help": "Use a private network, with its own ports."
-    },
+    "own_network": {"help": "Use a private network, with its own ports."},
 }
 # The least default of `run` would not hold an editor's server or a notebook.
 _LEAST_MEM_MB: Final = 1024
