@@ -207,7 +207,6 @@ class SparkCluster:
             "cores": size.slots,
             "heap_mb": size.mem_mb,
             "conf": settings.daemon_conf(self.conf),
-            "private": self._private,
             "paths": self._spark.environment,
             "home": settings.HOME.of(self.conf),
             "devices": self._sizing.devices,

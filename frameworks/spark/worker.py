@@ -82,13 +82,13 @@ def _start(given: dict[str, Any], sandbox: Path) -> subprocess.Popen[bytes]:
     host = given["host"] or own_address(given["master_host"], "--host")
     own = sandbox / _OWN_DIR
     conf = given["conf"] | _declare_resources(given, own / "resources.json")
-    if given["private"] and spark.has_ui_login:
+    if spark.has_ui_login:
         # The UI serves the executors' logs and cannot be turned off, so discard its key.
         conf |= settings.ui_login_conf(secrets.token_urlsafe(48))
     write_private(own / "worker.conf", format_properties(conf))
     variables = {
         # The address of the web UI.
-        "SPARK_LOCAL_IP": "127.0.0.1" if given["private"] else host,
+        "SPARK_LOCAL_IP": "127.0.0.1",
         "SPARK_LOCAL_DIRS": str(own / "scratch"),
         "SPARK_DAEMON_MEMORY": f"{settings.DAEMON_HEAP_MB}m",
     }

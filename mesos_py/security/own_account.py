@@ -63,6 +63,11 @@ def client_uid(peer: Sequence[Any] | None, local: Sequence[Any] | None) -> int |
     return None
 
 
+def is_own(peer: Sequence[Any] | None, local: Sequence[Any] | None) -> bool:
+    """Return whether an accepted connection comes from a trusted account. Only Linux can tell."""
+    return sys.platform != "linux" or client_uid(peer, local) in trusted_uids()
+
+
 def refusal() -> Forbidden:
     """Return the error for a client that is not one of `trusted_uids`."""
     accounts = " and ".join(account_name(uid) for uid in sorted(trusted_uids(), reverse=True))

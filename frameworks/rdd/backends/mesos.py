@@ -121,7 +121,9 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
         prefix = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
         identity = Identity.from_environment(master=master)
         self.is_secure = is_secure(identity)
-        tls = JobCertificate.create(TLS_NAME) if identity.uses_tls else None
+        # Without TLS, the driver would refuse to connect to another account's executors.
+        needs_tls = identity.uses_tls or properties.USER.of(conf)
+        tls = JobCertificate.create(TLS_NAME) if needs_tls else None
         self._link = Link(self._secret, self, tls)
         framework = FrameworkInfo(
             name=name,
@@ -144,14 +146,13 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
         if self._image:
             self._driver.set_filters(constraints=can_run(docker_container(self._image)))
         self._env = properties.executor_environment(conf)
-        self._secret_env: dict[str, str] = {}
+        self._secret_env = certificate_variables(tls)
         if self.is_secure:
-            self._secret_env = {
+            self._secret_env |= {
                 SECRET_VARIABLE: self._secret,
                 # Agents see this token, so it must not also open the application's ports.
                 sandbox_access.TOKEN_VARIABLE: new_token(),
                 sandbox_access.CA_VARIABLE: sandbox_access.authorities_of(identity),
-                **certificate_variables(tls),
             }
         # Registered executor id -> time of disconnection, or None while connected.
         self._joined: dict[str, float | None] = {}

@@ -21,6 +21,7 @@ from frameworks.rdd.core.views import View
 from frameworks.rdd.ui.pages import html
 from frameworks.runtime.addresses import is_loopback
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security import own_account
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
@@ -105,15 +106,19 @@ class StatusServer:
         from aiohttp import web
 
         @web.middleware
-        async def require_token(
+        async def admit(
             request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
         ) -> web.StreamResponse:
             given = request.raw_path[: len(self._prefix)].encode(errors="replace")
             if not hmac.compare_digest(given, self._prefix.encode()):
                 raise web.HTTPForbidden(text="use the URL in SparkContext.uiWebUrl\n")
+            if not self._prefix and is_loopback(self._host):
+                ends = map(request.get_extra_info, ("peername", "sockname"))
+                if not own_account.is_own(*ends):
+                    raise web.HTTPForbidden(text="this page serves only the driver's account\n")
             return await handler(request)
 
-        app = web.Application(middlewares=[require_token])
+        app = web.Application(middlewares=[admit])
         if self._prefix:
             # The router's comparisons are not constant-time, so it must not know the token.
             app.router.add_get("/{token}", self._page)

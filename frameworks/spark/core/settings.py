@@ -196,6 +196,8 @@ def cluster_conf(
     """
     sizing, authenticates = Sizing.of(conf), AUTHENTICATE.of(conf)
     result = {
+        # The web UIs have no login, so they must not let their readers end an application.
+        "spark.ui.killEnabled": "false",
         **(_SECURE if secure else {}),
         **(_AUTHENTICATED if authenticates else {}),
         **(_GCM if authenticates and release >= _GCM_SINCE else {}),

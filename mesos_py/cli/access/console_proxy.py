@@ -17,8 +17,9 @@ import aiohttp
 from aiohttp import web
 
 from mesos_py.base.address import Address
-from mesos_py.cli.access.local_ports import LOOPBACK, is_own
+from mesos_py.cli.access.local_ports import LOOPBACK
 from mesos_py.errors import MesosPyError
+from mesos_py.security.own_account import is_own
 from mesos_py.streams.relay import Detour, Relay
 from mesos_py.streams.routes import http_client
 from mesos_py.v1.operator_pb2 import Call

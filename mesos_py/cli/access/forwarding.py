@@ -11,10 +11,11 @@ from typing import Final
 import click
 
 from mesos_py.cli.access.agent_link import Place, check, open_link
-from mesos_py.cli.access.local_ports import LOOPBACK, is_own
+from mesos_py.cli.access.local_ports import LOOPBACK
 from mesos_py.cli.output import printable
 from mesos_py.errors import Conflict, MesosPyError, Refused
 from mesos_py.model.streams import PORT_PATH
+from mesos_py.security.own_account import is_own
 from mesos_py.streams import tunnel
 from mesos_py.streams.relay import Relay
 
