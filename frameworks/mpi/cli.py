@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -12,11 +11,13 @@ import click
 from mesos_py.cli.options import (
     DURATION,
     MEGABYTES,
+    TIME_LIMIT,
     master_option,
     naming_the_default,
     priority_option,
     role_option,
 )
+from mesos_py.cli.running.default_names import default_name
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.topology_option import same_of, topology_options
 from mesos_py.config.help_sections import SectionedCommand
@@ -110,7 +111,7 @@ def command() -> None:
 @click.option(
     "--time-limit",
     "time_limit_s",
-    type=DURATION,
+    type=TIME_LIMIT,
     help="Kill the job when it has run this long, with code 124. A job with a limit can use "
     "resources that are booked for a later start.",
 )
@@ -277,7 +278,7 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     same, is_preferred = same_of(options)
     return Settings(
         master=master,
-        name=options["name"] or PurePath(program[0]).name or "mpi",
+        name=options["name"] or default_name(program, shell=False),
         backend=BACKENDS[options["backend"]](),
         request=GangRequest(
             options["ranks"],

@@ -20,6 +20,7 @@ from frameworks.jobs.client.submissions import lacks_submissions
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.protocol import Json
 from mesos_py.base.ids import check_role
+from mesos_py.cli.bare_numbers import MAX_DOUBTFUL_MB
 from mesos_py.cli.notify_options import notify_field
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import QUEUE_OPTIONS
@@ -195,6 +196,12 @@ def _refuse_unmapped(ctx: click.Context) -> None:
             raise click.UsageError(f"{option} cannot be used with --detach{advice}", ctx)
 
 
+def _size_of(option: str, typed: object) -> float | str:
+    """Return a size in MB. A small one gets its unit, or the master would repeat `run`'s note."""
+    size = resource_size.read_field(option, typed)
+    return f"{size:g}MB" if 1 <= size <= MAX_DOUBTFUL_MB else size
+
+
 def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
     """Build the jobs API request, without the upload. Raises InvalidValue naming the option."""
     variables = spec.command.environment.variables
@@ -219,12 +226,12 @@ def _request_of(spec: Spec, options: dict[str, Any]) -> Json:
         "delete_after": DELETE_AFTER,
     }
     if options["mem"] is not None:
-        job["mem"] = resource_size.read_field("--mem", options["mem"])
+        job["mem"] = _size_of("--mem", options["mem"])
     gpus = parse_gpus("--gpus", options["gpus"])
     optional = {
         "command": _command_of(spec),
         "rlimits": dict(each.split("=", 1) for each in options["rlimits"]),
-        "disk": resource_size.read_field("--disk", options["disk"]),
+        "disk": _size_of("--disk", options["disk"]),
         "gpus": gpus.number if gpus == GpuRequest(gpus.number) else options["gpus"],
         "resources": {
             k: n / 1000 for k, n in spec.each.scalars.items() if k not in (*AMOUNTS, gpus.resource)
