@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from mesos_py.cli.default_names import default_name
 from mesos_py.cli.options import (
     DURATION,
     MEGABYTES,
@@ -17,7 +18,6 @@ from mesos_py.cli.options import (
     priority_option,
     role_option,
 )
-from mesos_py.cli.running.default_names import default_name
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.topology_option import same_of, topology_options
 from mesos_py.config.help_sections import SectionedCommand

@@ -11,8 +11,8 @@ import click
 
 from frameworks.flow.service.client import MAX_JOB_BYTES, JobRefused, QueueClient
 from mesos_py.base import umask
+from mesos_py.cli.default_names import default_name
 from mesos_py.cli.env_option import variables_of
-from mesos_py.cli.running.default_names import default_name
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, Unavailable
 

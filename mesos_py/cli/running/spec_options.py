@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from mesos_py.base import umask
+from mesos_py.cli.default_names import MAX_NAME, default_name
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.running import stdio_options
 from mesos_py.cli.running.container_options import container_of, set_directory
-from mesos_py.cli.running.default_names import MAX_NAME, default_name
 from mesos_py.cli.running.gang_options import gang_flag, together_of
 from mesos_py.cli.running.pause_options import is_pausable
 from mesos_py.cli.running.resource_options import size_of

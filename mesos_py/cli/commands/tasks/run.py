@@ -10,6 +10,7 @@ import click
 
 from mesos_py.cli import process
 from mesos_py.cli.bare_numbers import note_size
+from mesos_py.cli.default_names import MAX_NAME, default_name
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import (
     DURATION,
@@ -22,7 +23,6 @@ from mesos_py.cli.options import (
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.command_line import RunCommand
 from mesos_py.cli.running.container_options import container_of
-from mesos_py.cli.running.default_names import MAX_NAME, default_name
 from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.help import SECTIONS, SIMILAR_OPTIONS

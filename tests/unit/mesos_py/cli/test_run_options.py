@@ -4,7 +4,7 @@ import pytest
 
 from mesos_py import FrameworkInfo, Offer
 from mesos_py.cli.commands.tasks.run import command, settings_of
-from mesos_py.cli.running.default_names import default_name
+from mesos_py.cli.default_names import default_name
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.workdir_option import as_shell_text

@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.cli.running.default_names import default_name
+from mesos_py.cli.default_names import default_name
 
 
 @pytest.mark.parametrize(
