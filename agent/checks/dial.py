@@ -34,13 +34,16 @@ def network_of(pid: int) -> tuple[str, ...]:
     return () if own else (str(network),)
 
 
-def open_socket(family: int, namespaces: Sequence[str]) -> socket.socket:
+def open_socket(family: int, namespaces: Sequence[str], uid: int = 0) -> socket.socket:
     """Create a non-blocking TCP socket in the network namespace listed in `namespaces`.
 
     The default is the agent's namespace. A socket stays in the namespace where it was created, so
-    only a short-lived thread has to call setns. Raises `ProbeUnavailable`.
+    only a short-lived thread has to call setns. On the host's network, a root agent can give the
+    socket to the user `uid`. Raises `ProbeUnavailable`.
     """
     try:
+        if uid and not namespaces:
+            return _in_thread(lambda: _socket_of(uid, family))
         return in_network(namespaces, lambda: _socket(family))
     except OSError as error:
         where = " in the task's network" if namespaces else ""
@@ -51,12 +54,21 @@ def in_network(namespaces: Sequence[str], function: Callable[[], _T]) -> _T:
     """Call a function in the network namespace listed in `namespaces`. Raises OSError."""
     if not namespaces:
         return function()
+
+    def enter_and_call() -> _T:
+        for file in namespaces:
+            _enter_network(file)
+        return function()
+
+    return _in_thread(enter_and_call)
+
+
+def _in_thread(function: Callable[[], _T]) -> _T:
+    """Call a function in a thread that then ends, so that it may change the thread's state."""
     results: list[_T | OSError] = []
 
     def work() -> None:
         try:
-            for file in namespaces:
-                _enter_network(file)
             results.append(function())
         except OSError as error:
             results.append(error)
@@ -74,6 +86,12 @@ def _socket(family: int) -> socket.socket:
     created = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     created.setblocking(False)
     return created
+
+
+def _socket_of(uid: int, family: int) -> socket.socket:
+    # Unlike seteuid, setfsuid affects only the calling thread.
+    _libc.setfsuid(ctypes.c_uint(uid))
+    return _socket(family)
 
 
 def _enter_network(file: str) -> None:

@@ -15,6 +15,7 @@ from agent.checks.prober import ProbeEvents, cancel_and_wait
 from agent.core.state.agent_state import AgentState
 from agent.core.state.check_state import Outcome
 from agent.core.state.device_edits import groups_in
+from agent.core.state.effects import StartProbe
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule, environment
 from agent.core.tasks.launch import argv_of
@@ -133,18 +134,31 @@ class GroupProbes:
         spec = NestedSpec(*argv_of(command), environment.command_variables(command), "", None)
         return await asyncio.to_thread(images.exec_request, container_id, request, spec)
 
-    async def _task_template(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
-        """Build a start request with the user, directory and environment of the checked task."""
-        executor = self._s.containers[container_id]
-        found = check_schedule.find_check(executor, kind)
-        if found is None:
+    async def uid_of(self, probe: StartProbe) -> int:
+        """Return the user ID of the task that a probe checks. Raises Unavailable or Refused."""
+        _, user = await self._checked_task(probe.container_id, probe.kind, probe.timeout_s)
+        return user.uid
+
+    async def _checked_task(
+        self, container_id: str, kind: str, timeout_s: float
+    ) -> tuple[Task, User]:
+        """Return the task that has the check `kind`, and the task's user."""
+        executor = self._s.containers.get(container_id)
+        found = check_schedule.find_check(executor, kind) if executor is not None else None
+        if executor is None or found is None:
             raise Unavailable("its task has ended")
         task, _ = found
         if not task.info.command.user and executor.framework.owner is None:
             # The framework record was corrupt. Never fall back to the agent's user.
             raise Unavailable("its user is not known")
         name = description.user_of(task.info, executor.framework.info)
-        user = (await self._user(name, timeout_s)).with_groups(groups_in(executor.device_env))
+        return task, await self._user(name, timeout_s)
+
+    async def _task_template(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
+        """Build a start request with the user, directory and environment of the checked task."""
+        task, user = await self._checked_task(container_id, kind, timeout_s)
+        executor = task.executor
+        user = user.with_groups(groups_in(executor.device_env))
         extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
         where = (*executor.sandbox, *description.sandbox_of(task.info))
         template = _template(container_id, where, user, extra)

@@ -45,11 +45,11 @@ class _Redirects:
             raise _LeavesHost
 
 
-async def run_probe(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
+async def run_probe(probe: HttpProbe, namespaces: Sequence[str], uid: int = 0) -> Outcome:
     """Send a GET request, without verifying TLS or reading the body."""
 
     def create_socket(address: Any) -> socket.socket:
-        return open_socket(address[0], namespaces)
+        return open_socket(address[0], namespaces, uid)
 
     redirects = _Redirects(probe)
     connector = aiohttp.TCPConnector(ssl=False, force_close=True, socket_factory=create_socket)

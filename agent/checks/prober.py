@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
@@ -13,6 +13,7 @@ from agent.checks.addresses import Addresses
 from agent.checks.dial import ProbeUnavailable, network_of
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import StartProbe, StopProbe
+from mesos_py.errors import Refused, Unavailable
 from mesos_py.model.check_specs import CommandProbe, HttpProbe, TcpProbe
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
@@ -58,8 +59,14 @@ class Prober:
         containers: Callable[[str], CommandRunner],
         pid_of: Callable[[str], int],
         events: ProbeEvents,
+        uid_of: Callable[[StartProbe], Awaitable[int]] | None = None,
     ) -> None:
-        """Create the prober from lookups of a container's probe runner and main pid (0 if none)."""
+        """Create the prober from lookups of a container's probe runner and main pid (0 if none).
+
+        With `uid_of`, a network probe connects as the user of its task. A probe from root would
+        reach the private loopback servers of other users.
+        """
+        self._uid_of = uid_of
         self._containers = containers
         self._pid_of = pid_of
         self._events = events
@@ -99,7 +106,7 @@ class Prober:
                 outcome = await self._probe_network(probe)
         except TimeoutError:
             outcome = Outcome(False, None, f"timed out after {probe.timeout_s:g} s")
-        except ProbeUnavailable as error:
+        except (ProbeUnavailable, Unavailable, Refused) as error:
             outcome = Outcome(None, None, str(error))
         except Exception as error:
             # An agent bug must not count as a failed check.
@@ -112,12 +119,13 @@ class Prober:
         namespaces = network_of(self._pid_of(probe.container_id))
         target = probe.probe
         assert not isinstance(target, CommandProbe)
-        first = await _probe_address(target, namespaces)
+        uid = await self._uid_of(probe) if self._uid_of and not namespaces else 0
+        first = await _probe_address(target, namespaces, uid)
         if not (first.refused and target.agent_host):
             return first
         others = await self._addresses.find(target.agent_host, namespaces)
         for address in others:
-            outcome = await _probe_address(replace(target, address=address), namespaces)
+            outcome = await _probe_address(replace(target, address=address), namespaces, uid)
             if not outcome.refused:
                 return outcome
         return (
@@ -125,12 +133,14 @@ class Prober:
         )
 
 
-async def _probe_address(probe: HttpProbe | TcpProbe, namespaces: Sequence[str]) -> Outcome:
+async def _probe_address(
+    probe: HttpProbe | TcpProbe, namespaces: Sequence[str], uid: int
+) -> Outcome:
     if isinstance(probe, TcpProbe):
-        return await tcp.run_probe(probe, namespaces)
+        return await tcp.run_probe(probe, namespaces, uid)
     # Imported lazily: it is slow to load and few tasks need it.
     http = await asyncio.to_thread(importlib.import_module, "agent.checks.http")
-    outcome: Outcome = await http.run_probe(probe, namespaces)
+    outcome: Outcome = await http.run_probe(probe, namespaces, uid)
     return outcome
 
 

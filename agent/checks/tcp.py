@@ -12,12 +12,12 @@ from agent.core.state.check_state import Outcome
 from mesos_py.model.check_specs import TcpProbe
 
 
-async def run_probe(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:
+async def run_probe(probe: TcpProbe, namespaces: Sequence[str], uid: int = 0) -> Outcome:
     """Connect to the port and close the connection without sending data."""
     host = probe.address or ("::1" if probe.ipv6 else "127.0.0.1")
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        with open_socket(family, namespaces) as sock:
+        with open_socket(family, namespaces, uid) as sock:
             await asyncio.get_running_loop().sock_connect(sock, (host, probe.port))
     except OSError as error:
         refused = isinstance(error, ConnectionRefusedError)

@@ -21,6 +21,8 @@ def create_prober(
     events: ProbeEvents,
     launcher: Launcher,
     docker: DockerLauncher | None,
+    *,
+    isolate_users: bool = False,
 ) -> Prober:
     """Create a Prober that closes with `stack`. `docker` is None if Docker is disabled."""
     dockers = DockerProbes(docker.run_in, events) if docker is not None else None
@@ -39,6 +41,7 @@ def create_prober(
         executor = core.state.containers.get(container_id)
         return (executor.pid or 0) if executor is not None else 0
 
-    prober = Prober(containers, pid_of, events)
+    # Without --isolate-users, a container may run as its image's user instead of its task's.
+    prober = Prober(containers, pid_of, events, groups.uid_of if isolate_users else None)
     stack.push_async_callback(prober.close)
     return prober

@@ -133,7 +133,9 @@ async def wire(
     if recovered.agent_id:
         launcher.isolator_runner = IsolatorRunner(registration.create_isolators())
     stack.push_async_callback(shutdown.close_launchers, launcher, docker)
-    prober = create_prober(stack, core, shell, launcher, docker)
+    prober = create_prober(
+        stack, core, shell, launcher, docker, isolate_users=bool(flags.isolate_users)
+    )
     nested = _nested_containers(flags, shell, launcher, docker)
     router = _router(base, launcher, docker, services)
     shell.wire(link, router, executors, files, prober, nested, volumes)

@@ -11,6 +11,7 @@ import sys
 
 import pytest
 
+from mesos_py import health_tcp
 from mesos_py.model.task_states import TASK_FINISHED
 from tests.kit.accounts import DAEMON, NOBODY, sockets_of
 from tests.kit.agent.secure import framework_of, reachable_directory
@@ -67,6 +68,7 @@ def serve(cluster, framework, ip=LOOPBACK, detach=""):
     """Start a server in a task, and return its port."""
     report = cluster.directory / "ports" / str(next(NUMBERS))
     framework.run(f"{sys.executable} -I {cluster.directory}/server.py {ip} {report} {detach}")
+    framework.suppress()  # Leave the offers to the next framework.
     until(lambda: report.exists() and report.read_text().endswith("\n"), LIMIT_S)
     return int(report.read_text())
 
@@ -101,6 +103,24 @@ def test_colleagues_task_is_refused(cluster, alice):
     connect = f"import socket; exit(socket.socket().connect_ex(('{LOOPBACK}', {port})) != 111)"
     with framework_of(cluster, "bob", "daemon") as bob:
         bob.status(bob.launch(f'{sys.executable} -I -c "{connect}"'), TASK_FINISHED)
+
+
+@pytest.mark.parametrize(
+    ("principal", "user", "passes"), [("alice", "nobody", True), ("bob", "daemon", False)]
+)
+def test_health_check_reaches_only_the_servers_of_its_own_user(
+    cluster, alice, principal, user, passes
+):
+    port = serve(cluster, alice)
+    health = health_tcp(port, delay_s=0, interval_s=0.1, timeout_s=4 * LIMIT_S, grace_s=0)
+    with framework_of(cluster, principal, user) as framework:
+        task_id = framework.launch("sleep 600", health=health)
+
+        def verdicts():
+            return [e.healthy for e in framework.statuses(task_id) if e.HasField("healthy")]
+
+        until(verdicts, LIMIT_S)
+        assert verdicts()[0] == passes
 
 
 def test_server_of_a_task_on_all_addresses_accepts_everyone(cluster, alice):
