@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final
 from agent.core.state.agent_state import AgentState
 from agent.loopback.servers import Servers
 from agent.os_level.users import CAP_NET_ADMIN, has_capability
+from mesos_py.security.own_account import trusted_uids
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ class PrivateLoopback:
         self.warden_pid: Callable[[], int] = lambda: 0
         # The lock covers the attributes that follow, and the table.
         self._lock = threading.Lock()
-        self._servers = Servers()
+        self._servers = Servers(state.info.hostname)
         self._users: set[int] = set()
         self._applied: Table | None = None
         self._problem = ""
@@ -119,7 +120,7 @@ class PrivateLoopback:
         from agent.loopback import rules
 
         exempt = frozenset(each for each in outside if each.uid in self._users)
-        wanted = rules.Table(frozenset(self._users), frozenset(inside), exempt)
+        wanted = rules.Table(frozenset(self._users), frozenset(inside), exempt, frozenset(trusted_uids()))
         name = _table_name(self._work_dir)
         if wanted == self._applied:
             with contextlib.suppress(OSError):

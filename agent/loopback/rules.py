@@ -15,7 +15,7 @@ SYN-ACK. This needs no cgroup. In the syntax of nft(8), for IPv4:
         chain call {
             tcp sport . tcp dport @refused reject with tcp reset
             ct mark set meta skuid
-            meta skuid 0 ct mark set ALLOWED
+            meta skuid TRUSTED ct mark set ALLOWED
         }
         chain answer {
             ct mark ALLOWED accept
@@ -77,11 +77,13 @@ class Table(NamedTuple):
         users: The users whose loopback servers are private, unless they are listed in `outside`.
         private: The servers that are known to run in a task.
         outside: The servers of `users` that are known to run outside the tasks.
+        trusted: The users who may connect to every server: root, and whoever called sudo.
     """
 
     users: frozenset[int]
     private: frozenset[Server]
     outside: frozenset[Server]
+    trusted: frozenset[int]
 
 
 def replace(name: str, table: Table) -> list[Any]:
@@ -101,7 +103,7 @@ def replace(name: str, table: Table) -> list[Any]:
     made += [nf.new_chain(name, each) for each in (_PROBE, "call", "answer")]
     made.append(nf.base_chain(name, "filter", "output", nf.OUTPUT, nf.FILTER))
     made.append(nf.base_chain(name, "filter", "input", nf.INPUT, nf.FILTER))
-    for chain, listed in _rules().items():
+    for chain, listed in _rules(table.trusted).items():
         made += [nf.rule(name, chain, each) for each in listed]
     return _for_both_families(made)
 
@@ -116,7 +118,7 @@ def probe(name: str) -> list[Any]:
     return _for_both_families([nf.flush_chain(name, _PROBE)])
 
 
-def _rules() -> dict[str, list[list[Any]]]:
+def _rules(trusted: Iterable[int]) -> dict[str, list[list[Any]]]:
     owner = genex("meta", {"dreg": nf.REG32_00, "key": _META_SKUID})
     mark = genex("ct", {"dreg": nf.REG32_01, "key": _CT_MARK})
     port = _port(_SOURCE_PORT, nf.REG32_01)
@@ -142,7 +144,7 @@ def _rules() -> dict[str, list[list[Any]]]:
         "call": [
             [*ports_of_call, _member("refused"), reject],
             [owner, genex("ct", {"sreg": nf.REG32_00, "key": _CT_MARK})],
-            [owner, *nf.compare(nf.EQ, _uid(0)), *_set_mark(_ALLOWED)],
+            *([owner, *nf.compare(nf.EQ, _uid(e)), *_set_mark(_ALLOWED)] for e in sorted(trusted)),
         ],
         "answer": [
             [

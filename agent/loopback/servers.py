@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
+import socket
 from collections.abc import Collection, Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import psutil
 
-from agent.os_level.processes import read_file, stat_fields
+from agent.os_level.processes import container_of, read_file, stat_fields
 from mesos_py.host import socket_owners
+from mesos_py.model import open_loopback
+
+_OPEN: Final = f"{open_loopback.VARIABLE}=".encode()
 
 
 class Server(NamedTuple):
@@ -25,27 +30,39 @@ class _Holder(NamedTuple):
 
     pid: int
     path: str
+    # Whether the process asks for its servers to be open to everyone.
+    is_open: bool
 
 
 class Servers:
     """Surveys the listening sockets. It remembers their processes, because a search is slow."""
 
-    def __init__(self) -> None:
+    def __init__(self, hostname: str) -> None:
+        self._hostname = hostname
         self._holders: dict[int, _Holder] = {}
+
+    @functools.cached_property
+    def _host_ips(self) -> set[str]:
+        """The addresses of `$HOST`, at which services listen for everyone."""
+        with contextlib.suppress(OSError, UnicodeError):
+            found = socket.getaddrinfo(self._hostname, None, type=socket.SOCK_STREAM)
+            return {str(each[4][0]) for each in found}
+        return set()
+
+    def _is_host_ip(self, ip: str) -> bool:
+        # Most servers are at localhost, and need no lookup of the name.
+        return ip not in ("127.0.0.1", "::1") and ip in self._host_ips
 
     def survey(
         self, supervisors: Collection[int], mains: Collection[int]
     ) -> tuple[set[Server], set[Server]]:
-        """Return the servers in tasks and the servers outside. Raises OSError.
+        """Return the private servers of tasks, and the servers outside. Raises OSError.
 
+        A task's server counts as outside if the task asks for that, or listens at `$HOST`.
         `supervisors` are the processes that adopt the orphans of tasks, and `mains` are the main
         processes of the containers. A server whose process cannot be found is in neither set.
         """
-        listening = {
-            each.inode: Server(each.uid, each.port)
-            for each in socket_owners.listeners()
-            if each.ip.is_loopback
-        }
+        listening = {each.inode: each for each in socket_owners.listeners() if each.ip.is_loopback}
         self._holders = {
             inode: holder
             for inode, holder in self._holders.items()
@@ -57,15 +74,18 @@ class Servers:
         cgroups = set(map(_cgroups, mains)) - {_cgroups(os.getpid()), b""}
         inside, outside = set(), set()
         for inode, holder in self._holders.items():
-            lineage = list(_lineage(holder.pid))
-            if (
+            found, lineage = listening[inode], list(_lineage(holder.pid))
+            server = Server(found.uid, found.port)
+            if holder.is_open or self._is_host_ip(str(found.ip)):
+                outside.add(server)
+            elif (
                 any(pid in supervisors for pid in lineage[1:])
                 or any(pid in mains for pid in lineage)
                 or _cgroups(holder.pid) in cgroups
             ):
-                inside.add(listening[inode])
+                inside.add(server)
             elif lineage[-1:] == [0]:  # Otherwise, a process has exited during the walk.
-                outside.add(listening[inode])
+                outside.add(server)
         # One user can have the same port on several loopback addresses.
         return inside, outside - inside
 
@@ -78,7 +98,7 @@ def _search(sought: dict[int, int]) -> dict[int, _Holder]:
         with contextlib.suppress(OSError), os.scandir(f"/proc/{pid}/fd") as descriptors:
             for each in descriptors:
                 if (inode := _socket_at(each.path)) in sought:
-                    found[inode] = _Holder(pid, each.path)
+                    found[inode] = _Holder(pid, each.path, container_of(pid, _OPEN) == "1")
         if len(found) == len(sought):
             break
     return found

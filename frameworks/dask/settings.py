@@ -15,7 +15,7 @@ from distributed.comm.addressing import get_address_host, unparse_host_port
 
 from frameworks.common import job_fields
 from frameworks.dask.sizing import Sizing
-from frameworks.runtime.addresses import is_loopback
+from mesos_py.base.address import is_loopback
 from mesos_py.builders.containers import docker_container
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue

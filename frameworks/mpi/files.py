@@ -23,8 +23,8 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mpi import download
-from frameworks.runtime.addresses import is_loopback
 from mesos_py import CommandInfo, InvalidValue, uri
+from mesos_py.base.address import is_loopback
 from mesos_py.pools.job_certificate import JobCertificate
 from mesos_py.security.tokens import new_token
 

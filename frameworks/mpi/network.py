@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from frameworks.mpi.cluster import Agent
 from frameworks.mpi.settings import Settings
 from frameworks.runtime import mpi_guard
-from frameworks.runtime.addresses import is_loopback, own_address
+from frameworks.runtime.addresses import own_address
+from mesos_py.base.address import is_loopback
 
 
 class JobNetwork:

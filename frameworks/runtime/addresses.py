@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import socket
 
 from mesos_py.errors import InvalidValue
@@ -14,14 +13,6 @@ def address_of(hostname: str) -> str:
         return socket.getaddrinfo(hostname, None, socket.AF_INET)[0][4][0]  # type: ignore[return-value]
     except OSError:
         return ""
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether `host` is a loopback address or `localhost`."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def own_address(towards: str, option: str) -> str:

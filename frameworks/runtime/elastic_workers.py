@@ -201,6 +201,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
+        super().registered(driver, framework_id, master_info)
         address = master_info.address
         is_wildcard = address.ip in ("", "0.0.0.0", "::")
         self._master_host = address.hostname if is_wildcard else address.ip

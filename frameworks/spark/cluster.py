@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from frameworks.runtime.addresses import is_loopback, own_address
+from frameworks.runtime.addresses import own_address
 from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, default_python
 from frameworks.spark import worker
 from frameworks.spark.core import containers, settings
@@ -20,6 +20,7 @@ from frameworks.spark.core.replies import Application
 from frameworks.spark.core.scaling import Limits, Scaler, Shortages
 from frameworks.spark.installation import Installation
 from frameworks.spark.standalone import SparkMaster
+from mesos_py.base.address import is_loopback
 from mesos_py.base.local_hosts import is_local_agent
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.pools.core.executor_pool import ExecutorSize

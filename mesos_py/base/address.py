@@ -30,6 +30,14 @@ def readable_peer(peer: str) -> str:
     return unquote(peer[5:]) if peer.startswith(("ipv4:", "ipv6:")) else peer
 
 
+def is_loopback(host: str) -> bool:
+    """Return whether `host` is a loopback address or `localhost`."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 class Address(NamedTuple):
     """The network address of a daemon. `str()` gives the form that `parse_address` accepts."""
 

@@ -230,6 +230,7 @@ class CallScheduler(PoolScheduler[CallPool]):
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
+        super().registered(driver, framework_id, master_info)
         self._master_ip = master_info.address.ip
         self._core.post(self._pool.subscribed)
         self._answered.set()

@@ -20,8 +20,11 @@ from mesos_py import (
     TaskStatus,
     asked_back,
 )
+from mesos_py.base.address import is_loopback
+from mesos_py.base.users import default_user
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import MesosPyError
+from mesos_py.model import open_loopback
 from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.demand import DemandReporter
 from mesos_py.pools.core.executor_pool import (
@@ -77,6 +80,8 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
             identity=identity,
         )
         self._demand = DemandReporter(self._driver.request_resources)
+        self._worker_user = framework.user or identity.defaults.user or default_user()
+        self._opens_loopback = False
         self._stopping = False
         self._watching = False
 
@@ -114,6 +119,14 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         return None
 
     # --- Scheduler callbacks ---------------------------------------------------------------------
+
+    def registered(
+        self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
+    ) -> None:
+        # On a cluster of one machine, workers listen on loopback, where the agent would refuse a
+        # client with another account. Their ports demand the job's secret anyway.
+        is_one_machine = is_loopback(master_info.address.ip)
+        self._opens_loopback = is_one_machine and self._worker_user != default_user()
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         # Reconcile all tasks, to find running tasks that the pool no longer tracks. Then reconcile
@@ -211,7 +224,10 @@ class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
         driver = self._driver
         for offer in {start.offer.id.value: start.offer for start in commands.starts}.values():
             starts = [start for start in commands.starts if start.offer is offer]
-            driver.launch_tasks(offer, [self._task(start) for start in starts])
+            tasks = [self._task(start) for start in starts]
+            for task in tasks if self._opens_loopback else ():
+                task.command.environment.variables.add(name=open_loopback.VARIABLE, value="1")
+            driver.launch_tasks(offer, tasks)
         if commands.declined:
             driver.decline_offers(commands.declined, REFUSE_S)
         for name, agent_id in commands.kills:

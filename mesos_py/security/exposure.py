@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 
+from mesos_py.base.address import is_loopback
 from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.host import socket_owners
 from mesos_py.security.flags import SecurityFlags
@@ -42,7 +43,7 @@ class Exposure:
         """Raise InvalidValue if the daemon must not listen on `ip`."""
         if not self.is_owner_only:
             return
-        if not _is_loopback(ip):
+        if not is_loopback(ip):
             reason = (
                 f"is not a loopback address, so {self._problems()}. Turn on security with "
                 "--security-dir (see `mesos-py security init`), or accept that with --insecure"
@@ -59,7 +60,7 @@ class Exposure:
 
     def warning(self, ip: str) -> str | None:
         """Describe what is unprotected on `ip`, if anything."""
-        if self.is_secure or self.is_owner_only or (_is_loopback(ip) and not self.flags.insecure):
+        if self.is_secure or self.is_owner_only or (is_loopback(ip) and not self.flags.insecure):
             return None
         return (
             f"INSECURE: this daemon listens on {ip}; {self._problems()}. "
@@ -79,10 +80,3 @@ def export_insecure(flags: SecurityFlags) -> None:
     """With --insecure, let this process and its helpers connect to any account's daemon."""
     if flags.insecure:
         os.environ[INSECURE_VARIABLE] = "1"
-
-
-def _is_loopback(ip: str) -> bool:
-    try:
-        return socket_owners.parse_ip(ip).is_loopback
-    except ValueError:
-        return ip == "localhost"

@@ -234,6 +234,7 @@ class MesosBackend(PoolScheduler[ExecutorPool]):
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
+        super().registered(driver, framework_id, master_info)
         self._master_host = master_info.address.ip or master_info.address.hostname
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from frameworks.rdd import properties
 from frameworks.rdd.core.views import View
 from frameworks.rdd.ui.pages import html
-from frameworks.runtime.addresses import is_loopback
+from mesos_py.base.address import is_loopback
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security import own_account
 from mesos_py.telemetry import logs

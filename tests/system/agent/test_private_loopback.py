@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import pwd
+import shutil
 import socket
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from mesos_py.model.task_states import TASK_FINISHED
 from tests.kit.accounts import DAEMON, NOBODY, sockets_of
 from tests.kit.agent.secure import framework_of, reachable_directory
 from tests.kit.cluster import LOOPBACK, ON
-from tests.kit.local import LIMIT_S
+from tests.kit.local import LIMIT_S, environment
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import until
 
@@ -39,6 +40,13 @@ with open(report, "w") as file:
 while True:
     server.accept()[0].close()
 """
+CLIENT = """
+import os
+from mesos_py.futures import ClusterExecutor
+with ClusterExecutor(user="daemon", cpus=0.1, mem=128) as pool:
+    print(pool.submit(os.getuid).result())
+"""
+HOST = "127.50.0.1"
 NUMBERS = itertools.count()
 
 
@@ -48,7 +56,7 @@ def started(**flags):
         (directory / "server.py").write_text(SERVER)
         (directory / "ports").mkdir()
         (directory / "ports").chmod(0o777)
-        cluster.start_agent(**flags)
+        cluster.start_agent(hostname=HOST, **flags)
         yield cluster
 
 
@@ -64,10 +72,12 @@ def alice(cluster):
         yield framework
 
 
-def serve(cluster, framework, ip=LOOPBACK, detach=""):
+def serve(cluster, framework, ip=LOOPBACK, detach="", **options):
     """Start a server in a task, and return its port."""
     report = cluster.directory / "ports" / str(next(NUMBERS))
-    framework.run(f"{sys.executable} -I {cluster.directory}/server.py {ip} {report} {detach}")
+    framework.run(
+        f"{sys.executable} -I {cluster.directory}/server.py {ip} {report} {detach}", **options
+    )
     framework.suppress()  # Leave the offers to the next framework.
     until(lambda: report.exists() and report.read_text().endswith("\n"), LIMIT_S)
     return int(report.read_text())
@@ -123,8 +133,25 @@ def test_health_check_reaches_only_the_servers_of_its_own_user(
         assert verdicts()[0] == passes
 
 
-def test_server_of_a_task_on_all_addresses_accepts_everyone(cluster, alice):
-    assert connects(OUTSIDER, serve(cluster, alice, "0.0.0.0"))
+@pytest.mark.parametrize(
+    ("ip", "env"), [("0.0.0.0", {}), (HOST, {}), (LOOPBACK, {"MESOS_PY_OPEN_LOOPBACK": "1"})]
+)
+def test_server_that_a_task_offers_to_others_accepts_everyone(cluster, alice, ip, env):
+    port = serve(cluster, alice, ip, env=env)
+    assert connects(OUTSIDER, port, LOOPBACK if ip == "0.0.0.0" else ip)
+
+
+def test_workers_of_another_account_serve_their_client(cluster):
+    # Bob's tasks run as `daemon`, but his client has another account.
+    identity = cluster.directory / "outsider"
+    shutil.copytree(cluster.identity_dir("bob"), identity)
+    subprocess.run(["chown", "-R", str(OUTSIDER), identity], check=True)
+    env = {**environment(cluster.address), "MESOS_PY_IDENTITY": str(identity), "LOGNAME": "bin"}
+    argv = [sys.executable, "-c", CLIENT]
+    printed = subprocess.check_output(
+        argv, user=OUTSIDER, env=env, cwd=identity, timeout=4 * LIMIT_S
+    )
+    assert int(printed) == DAEMON
 
 
 @pytest.mark.parametrize("owner", [0, DAEMON, NOBODY])
