@@ -11,6 +11,7 @@ from frameworks.mpi.settings import Settings
 from frameworks.runtime import mpi_guard
 from frameworks.runtime.addresses import own_address
 from mesos_py.base.address import is_loopback
+from mesos_py.security.defaults import Defaults
 
 
 class JobNetwork:
@@ -26,7 +27,8 @@ class JobNetwork:
         hosts = [agent.address for agent in agents]
         self.address = settings.address or _client_address(hosts)
         extra = os.environ.get(mpi_guard.PEERS_VARIABLE, "")
-        self._peers = [self.address, *hosts, settings.user, extra]
+        user = settings.user or Defaults.from_environment().user
+        self._peers = [self.address, *hosts, user, extra]
 
     def launcher_guard(self) -> list[str]:
         """Return the command under which the launcher runs."""

@@ -237,6 +237,13 @@ def test_mpi_job_runs_on_a_secure_cluster_without_leaking_secrets(alice, backend
     assert "MESOS_PY_IDENTITY" not in out
 
 
+@pytest.mark.needs("mpiexec.hydra")
+def test_mpi_launcher_admits_the_identitys_user_if_the_client_has_another_account(cluster):
+    alice = User(cluster, unix_user="root")
+    out = alice.output("mpi", "run", "--backend", "mpich", "-n", "1", "id", "-un")
+    assert "nobody" in out
+
+
 def test_flow_run_command_on_a_secure_cluster_runs_as_the_tenants_user(alice):
     assert "nobody" in alice.output("flow", "run", "--cpus", "0.1", "--", "id", "-un")
 
