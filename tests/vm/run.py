@@ -21,8 +21,10 @@ from tests.kit import vm
 VM_TESTS: Final = (
     "tests/vm",
     "tests/system/agent/test_cgroups.py",
+    "tests/system/agent/test_default_limits.py",
     "tests/system/agent/test_devices.py",
     "tests/system/agent/test_neighbours.py",
+    "tests/system/agent/test_private_loopback.py",
     "tests/system/images/test_containers.py",
     "tests/system/torque/test_torque.py::test_slurm_job_wider_than_the_running_nodes_completes",
 )
