@@ -36,6 +36,9 @@ class _FailedStream:
     async def write(self, _: object) -> NoReturn:
         raise self._error
 
+    async def done_writing(self) -> None:
+        """Do nothing, as gRPC does for a call that has ended."""
+
     def add_done_callback(self, _: object) -> None:
         """Do nothing, because there is no status from a peer to wait for."""
 
