@@ -24,7 +24,8 @@ def run(cluster, name, *options):
     """Run a task of one CPU until the block ends, and then require that it succeeds."""
     done = cluster.directory / f"{name}.done"
     script = f"until [ -e {done} ]; do sleep 0.05; done"
-    argv = [*MESOS_PY, "run", "--name", name, "--cpus", "1", *options, "--", "sh", "-c", script]
+    size = "--cpus", "1", "--mem", "128MB"
+    argv = [*MESOS_PY, "run", "--name", name, *size, *options, "--", "sh", "-c", script]
     with subprocess.Popen(argv, env=environment(cluster.address), stderr=subprocess.PIPE) as made:
         try:
             yield

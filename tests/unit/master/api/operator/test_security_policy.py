@@ -278,7 +278,7 @@ async def test_corrupt_security_policy_cache_is_reported_and_a_newer_format_is_r
 
 def test_security_policy_cache_of_format_1_is_enforced_only_by_a_daemon_with_acls(tmp_path):
     shutil.copy(FIXTURES / "security-policy-format-1.json", tmp_path / CACHE_NAME)
-    secured, unsecured = Guard(SecurityFlags(acls="{}")), Guard()
+    secured, unsecured = Guard(SecurityFlags(acls='{"permissive": true}')), Guard()
     assert [PolicyKeeper(each, tmp_path).status.version for each in (secured, unsecured)] == [3, 0]
     assert not secured.policy.authorizer.decide("ann", Action.VIEW_FLAGS).allowed
 
@@ -314,5 +314,5 @@ async def test_concurrent_first_logins_survive_a_new_policy_and_a_failover(leade
 
 def test_security_policy_cache_of_format_2_keeps_its_accounts(tmp_path):
     shutil.copy(FIXTURES / "security-policy-format-2.json", tmp_path / CACHE_NAME)
-    keeper = PolicyKeeper(Guard(SecurityFlags(acls="{}")), tmp_path)
+    keeper = PolicyKeeper(Guard(SecurityFlags(acls='{"permissive": true}')), tmp_path)
     assert keeper.guard.policy.authorizer.decide("@ann", Action.RUN_TASKS, "ann").allowed
