@@ -120,7 +120,9 @@ class PrivateLoopback:
         from agent.loopback import rules
 
         exempt = frozenset(each for each in outside if each.uid in self._users)
-        wanted = rules.Table(frozenset(self._users), frozenset(inside), exempt, frozenset(trusted_uids()))
+        wanted = rules.Table(
+            frozenset(self._users), frozenset(inside), exempt, frozenset(trusted_uids())
+        )
         name = _table_name(self._work_dir)
         if wanted == self._applied:
             with contextlib.suppress(OSError):
