@@ -110,7 +110,12 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
         devices = (*devices, "gpus")
     port = mesos_compat.grpc_port(flags, warn)
     return replace(
-        flags, isolation=isolation, containerizers=containerizers, devices=devices, port=port
+        flags,
+        isolation=isolation,
+        containerizers=containerizers,
+        devices=devices,
+        port=port,
+        cgroups_pids_limit=flags.cgroups_pids_limit or 0,
     )
 
 

@@ -15,16 +15,17 @@ from mesos_py.host import task_limits
 
 def with_default_limits(flags: AgentFlags, warn: Warn) -> AgentFlags:
     """Replace `auto` by the isolator that this host supports. Raises InvalidValue."""
+    if AUTO not in flags.isolation:
+        return flags
     chosen, pids_limit = "posix", flags.cgroups_pids_limit
-    is_wanted = AUTO in flags.isolation and os.geteuid() == 0
-    if is_wanted and (controllers := _controllers(flags, warn)):
+    if os.geteuid() == 0 and (controllers := _controllers(flags, warn)):
         chosen = task_limits.ISOLATOR
         if "pids" not in controllers:
             warn("this host has no pids controller, so tasks have no process limit")
         elif pids_limit is None:
             pids_limit = task_limits.default_pids_limit()
     isolation = tuple(chosen if name == AUTO else name for name in flags.isolation)
-    return replace(flags, isolation=isolation, cgroups_pids_limit=pids_limit or 0)
+    return replace(flags, isolation=isolation, cgroups_pids_limit=pids_limit)
 
 
 def _controllers(flags: AgentFlags, warn: Warn) -> set[str]:

@@ -90,6 +90,10 @@ def test_another_account_is_refused_on_every_http_route(cluster):
                 assert (status, REFUSAL in text.decode()) == (403, True), (port, path, text)
 
 
+def test_daemons_without_security_start_without_a_warning_about_their_flags(cluster):
+    assert not [each.name for each in cluster.daemons if "check the configuration" in each.log]
+
+
 def test_v0_message_of_another_account_is_refused(cluster):
     message = v0.request("scheduler@127.0.0.1:1", "mesos.scheduler.Call", b"x")
     for uid, status in ((0, b"400"), (NOBODY, b"403")):
