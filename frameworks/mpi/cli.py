@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -242,6 +243,7 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     from frameworks.mpi.backends.named import BACKENDS
     from frameworks.mpi.files import validate_paths
     from frameworks.mpi.settings import Settings
+    from frameworks.runtime.mpi_guard import ANY, PEERS_VARIABLE
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
     from mesos_py.cli.uri_option import uri_of
@@ -275,11 +277,18 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
     image, limit_s = options["image"], options["time_limit_s"]
     if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
         raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")
+    backend = BACKENDS[options["backend"]]()
+    if image and backend.proxy_listens and os.environ.get(PEERS_VARIABLE) != ANY:
+        reason = (
+            "cannot be used with Open MPI, whose proxies in a container would start commands for "
+            f"anyone. Use --backend mpich, or accept that with {PEERS_VARIABLE}='*'"
+        )
+        raise InvalidValue("--image", image, reason)
     same, is_preferred = same_of(options)
     return Settings(
         master=master,
         name=options["name"] or default_name(program, shell=False),
-        backend=BACKENDS[options["backend"]](),
+        backend=backend,
         request=GangRequest(
             options["ranks"],
             each,

@@ -80,6 +80,14 @@ def test_two_shipped_mpi_files_with_the_same_name_are_rejected(tmp_path):
         settings("--file", str(files[0]), "--file", str(files[1]), "./ring")
 
 
+def test_open_mpi_in_an_image_is_refused_unless_the_guard_is_off(monkeypatch):
+    options = "--backend", "openmpi", "--image", "ring:1", "ring"
+    with pytest.raises(InvalidValue, match="MESOS_PY_MPI_PEERS"):
+        settings(*options)
+    monkeypatch.setenv("MESOS_PY_MPI_PEERS", "*")
+    assert settings(*options).container is not None
+
+
 def test_relative_program_is_allowed_with_wdir_or_image():
     assert settings("--wdir", "/shared", "./ring").directory == "/shared"
     assert Path(settings("--image", "ring:1", "bin/ring").program[0]).name == "ring"
