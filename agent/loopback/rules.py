@@ -77,7 +77,7 @@ class Table(NamedTuple):
         users: The users whose loopback servers are private, unless they are listed in `outside`.
         private: The servers that are known to run in a task.
         outside: The servers of `users` that are known to run outside the tasks.
-        trusted: The users who may connect to every server: root, and whoever called sudo.
+        trusted: The users who may connect to every server: root, and the caller of sudo.
     """
 
     users: frozenset[int]

@@ -105,7 +105,7 @@ class Guard:
     ) -> None:
         flags = flags or SecurityFlags()
         self.is_owner_only = owner_only
-        # Set by whoever binds a grpcio server, which reveals only the client's end of a connection.
+        # The address of a grpcio server, which reveals only the client's end of a connection.
         # The built-in server checks each connection when it accepts it.
         self.grpc_address: Address | None = None
         self.realms = frozenset(realms)
