@@ -41,7 +41,7 @@ class _Port:
         self._admitted: deque[tuple[socket.socket, bytes]] = deque()
         self._blocked: deque[Call] = deque()
 
-    def admit(self, connection: socket.socket) -> None:
+    def enqueue(self, connection: socket.socket) -> None:
         """Queue a connection, and give it to a launcher that is blocked in `accept`."""
         self._admitted.append((connection, raw_address(connection, peer=True)))
         while self._blocked:
@@ -156,7 +156,7 @@ class Ports:
         connection, _ = port.listener.accept()
         try:
             if not (stranger := self._peers.stranger(connection)):
-                port.admit(connection)
+                port.enqueue(connection)
                 return
         except OSError:
             connection.close()

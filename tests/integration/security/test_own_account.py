@@ -6,12 +6,14 @@ import select
 import socket
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import aiohttp
 import grpc
 import pytest
 
+from frameworks.rdd.ui.server import StatusServer
 from mesos_py.base.address import parse_address
 from mesos_py.errors import Forbidden, MesosPyError
 from mesos_py.http import blocking
@@ -135,6 +137,16 @@ def test_daemon_on_another_address_names_both_remedies(cluster, command, tmp_pat
     assert (ended.code, "--security-dir" in ended.err, "--insecure" in ended.err) == (2, True, True)
 
 
+def test_rdd_status_page_serves_only_the_drivers_account():
+    page = StatusServer("test", LOOPBACK, 0)
+    page.start(Mock(side_effect=MesosPyError("stopped")))
+    try:
+        port = urlsplit(page.url).port
+        assert [request_as(uid, port, "/api")[0] for uid in (0, NOBODY)] == [503, 403]
+    finally:
+        page.stop()
+
+
 # --- Tasks of other accounts ---------------------------------------------------------------------
 
 
@@ -146,6 +158,9 @@ def test_account_of_a_task_reads_only_its_own_sandboxes_through_the_agent(cluste
     path = f"{urlsplit(stdout.read_text().strip()).path}/stdout"
     assert request_as(NOBODY, cluster.agent_http_port, path) == (200, stdout.read_bytes())
     assert request_as(DAEMON, cluster.agent_http_port, path)[0] == 403
+    rebinding = {"Host": "attacker.example", "Sec-Fetch-Site": "same-origin"}
+    with sockets_of(NOBODY):
+        assert request(Identity(), cluster.agent_http_port, path, headers=rebinding)[0] == 403
 
 
 def test_executor_of_another_account_reaches_its_agent_and_no_one_can_pose_as_it(cluster):
