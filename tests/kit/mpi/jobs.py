@@ -143,8 +143,9 @@ class RunningJob:
 
 def gated(directory: Path, *command: str) -> list[str]:
     """Return a command that leaves a file named after its PID, and waits for the file `go`."""
-    script = ': >"$0/pid-$$"; until [ -e "$0/go" ]; do sleep 0.05; done; exec "$@"'
-    return ["sh", "-c", script, str(directory), *command]
+    wait = ': >"$0/pid-$$"; until [ -e "$0/go" ]; do sleep 0.05; done'
+    # parts.c explains the variable.
+    return ["sh", "-c", f'{wait}; PARTS_MEET_IN="$0" exec "$@"', str(directory), *command]
 
 
 def waiting_ranks(directory: Path, count: int) -> list[psutil.Process]:

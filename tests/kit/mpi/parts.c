@@ -3,7 +3,8 @@
  * WHEN is pre (before MPI_Init), mid (after a barrier) or post (after MPI_Finalize). HOW is an
  * exit code, k (SIGKILL), a (SIGABRT), s (sleep) or a directory, in which the rank writes its
  * pid to a file named after its rank and then sleeps. The other ranks pass a sum around a ring,
- * and each prints the sum that it received.
+ * and each prints the sum that it received. A job that finishes over TCP must set PARTS_MEET_IN to
+ * a directory; see meet().
  */
 #include <mpi.h>
 #include <signal.h>
@@ -46,6 +47,19 @@ static void maybe_end(const char *when) {
     }
 }
 
+/* Wait for the other ranks without calling MPI. Over TCP, MPICH 4.0 deadlocks if one rank enters
+ * MPI_Finalize while another is still in an earlier call: github.com/pmodels/mpich/pull/6596.
+ */
+static void meet(const char *directory, int rank, int size) {
+    char path[4096];
+    snprintf(path, sizeof path, "%s/done-%d", directory, rank);
+    fclose(fopen(path, "w"));
+    for (int i = 0; i < size; i++) {
+        snprintf(path, sizeof path, "%s/done-%d", directory, i);
+        while (access(path, F_OK)) usleep(1000);
+    }
+}
+
 int main(int argc, char **argv) {
     int rank, size, value, sum = 0;
     argc_ = argc;
@@ -64,6 +78,7 @@ int main(int argc, char **argv) {
     }
     printf("rank %d of %d: %d\n", rank, size, sum);
     fflush(stdout);
+    if (getenv("PARTS_MEET_IN")) meet(getenv("PARTS_MEET_IN"), rank, size);
     MPI_Finalize();
     maybe_end("post");
     return 0;
