@@ -146,10 +146,13 @@ class HttpServer:
         server = self._runner.server if self._runner is not None else None
         return len(server.connections) if server is not None else 0
 
-    def receive_messages(self, handler: Handler, is_trusted: IsTrusted | None = None) -> None:
+    def receive_messages(
+        self, handler: Handler, is_trusted: IsTrusted | None = None, *, from_anyone: bool = False
+    ) -> None:
         """Pass v0 (libprocess) messages to `handler`, which must do its own authentication.
 
-        Senders that `is_trusted` rejects may send only small messages.
+        Senders that `is_trusted` rejects may send only small messages. `from_anyone` skips the
+        check of the sender's account, for a handler that acts on no message.
         """
         limits = self._limits
         self._messages = Receiver(
@@ -160,7 +163,7 @@ class HttpServer:
             body_bytes=limits.body_bytes,
             body_s=limits.body_s,
             is_trusted=is_trusted,
-            admits=self._admits,
+            admits=lambda transport: from_anyone or self._admits(transport),
         )
 
     def _admits(self, transport: asyncio.BaseTransport) -> bool:

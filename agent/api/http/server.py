@@ -50,7 +50,8 @@ class AgentHttp:
         self.sandboxes = files
         routes = Routes(PROCESS)
         self._server = HttpServer(routes, flags.http_limits(), logins.guard)
-        self._server.receive_messages(libprocess.reject, lambda *_: False)
+        # An executor may run under another account, or exit before it can be identified.
+        self._server.receive_messages(libprocess.reject, lambda *_: False, from_anyone=True)
         self.executors = ExecutorApi(
             self._server,
             logins.executors,

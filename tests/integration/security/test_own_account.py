@@ -23,7 +23,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.streams.routes import http_client
 from mesos_py.transport import rpc
-from mesos_py.v1 import executor_pb2, executor_pb2_grpc
+from mesos_py.v1 import executor_pb2, executor_pb2_grpc, libprocess_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import echo_executor, v0
 from tests.kit.accounts import DAEMON, NOBODY, sockets_of
@@ -102,6 +102,15 @@ def test_v0_message_of_another_account_is_refused(cluster):
         with sockets_of(uid), socket.create_connection((LOOPBACK, cluster.http_port)) as sender:
             sender.sendall(message)
             assert sender.recv(100).split()[1] == status
+
+
+def test_agent_explains_that_it_has_no_v0_protocol_to_an_executor_of_any_account(cluster):
+    kind, port = "mesos.internal.RegisterExecutorMessage", cluster.agent_http_port
+    ids = {"framework_id": {"value": "f"}, "executor_id": {"value": "e"}}
+    body = libprocess_pb2.RegisterExecutorMessage(**ids).SerializeToString()
+    with sockets_of(NOBODY), socket.create_connection((LOOPBACK, port)) as sender:
+        sender.sendall(v0.request("executor@127.0.0.1:1", kind, body, "slave(1)"))
+        assert b"uses the v0 (libmesos) executor driver" in sender.recv(1000)
 
 
 def test_another_account_is_refused_on_the_grpc_ports(cluster):
