@@ -12,6 +12,9 @@ from collections.abc import Sequence
 from ipaddress import IPv4Network
 from typing import Any, Final
 
+# The package must come first. Its modules import each other in cycles, so a thread that starts with
+# one of them fails if another thread is importing the package. This import waits for that thread.
+import pyroute2  # noqa: F401
 from pyroute2.netlink.exceptions import NetlinkError
 from pyroute2.netlink.nfnetlink import nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
