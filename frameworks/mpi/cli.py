@@ -222,6 +222,24 @@ def run(master: str | None, **options: Any) -> None:
     click.get_current_context().exit(code)
 
 
+@command.command("guard", context_settings={"allow_interspersed_args": False})
+@click.argument("words", metavar="COMMAND...", nargs=-1, required=True, type=click.UNPROCESSED)
+def guard(words: tuple[str, ...]) -> None:
+    """Run COMMAND here, and keep strangers out of each mpirun that it starts.
+
+    \b
+    Example:
+      mesos-py mpi guard horovodrun -np 2 python train.py
+
+    The launchers admit your account on this host, the hosts of the Slurm job that you are in, and
+    the addresses in MESOS_PY_MPI_PEERS. Exits like COMMAND.
+    """
+    from frameworks.runtime import mpi_guard
+
+    rule = os.environ.get(mpi_guard.RULE_VARIABLE) or mpi_guard.NETWORK
+    os.execv(mpi_guard.HERE[0], [*mpi_guard.HERE, rule, *words])
+
+
 def _run_in_job(options: dict[str, Any]) -> None:
     """Run the ranks in the caller's Slurm job and exit, if there is a job that can hold them."""
     from frameworks.mpi import in_job

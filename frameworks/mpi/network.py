@@ -32,7 +32,7 @@ class JobNetwork:
 
     def launcher_guard(self) -> list[str]:
         """Return the command under which the launcher runs."""
-        return [*mpi_guard.HERE, *self._arguments(loopback=is_loopback(self.address))]
+        return [*mpi_guard.HERE, self._rule(loopback=is_loopback(self.address))]
 
     def guarded_proxy(self, command: str) -> str:
         """Return the shell command that runs a proxy, under a guard if the proxy has ports.
@@ -43,7 +43,7 @@ class JobNetwork:
             return command
         # A proxy connects to the launcher itself, so only other proxies need its port.
         loopback = is_loopback(self.address) or self._has_one_agent
-        words = [*mpi_guard.INSTALLED, *self._arguments(loopback=loopback), "sh", "-c", command]
+        words = [*mpi_guard.INSTALLED, self._rule(loopback=loopback), "sh", "-c", command]
         return f'"$MESOS_PY_AGENT_PYTHON" {shlex.join(words)}'
 
     def rank_variables(self) -> dict[str, str]:
@@ -53,9 +53,9 @@ class JobNetwork:
         # Otherwise the rank wrapper would name a device, and UCX would warn that it is unusable.
         return {**mpi_guard.ONE_HOST_VARIABLES, "UCX_NET_DEVICES": "all"}
 
-    def _arguments(self, *, loopback: bool) -> list[str]:
+    def _rule(self, *, loopback: bool) -> str:
         loopback = loopback and self._settings.backend.can_use_loopback
-        return mpi_guard.arguments(self._peers, loopback=loopback)
+        return mpi_guard.rule(mpi_guard.LOOPBACK if loopback else mpi_guard.NETWORK, self._peers)
 
 
 def _client_address(hosts: Sequence[str]) -> str:

@@ -15,13 +15,13 @@ from mesos_py.host.socket_owners import peer_uid
 class Peers:
     """The hosts of a job, and its accounts on this host, which include the caller's and root.
 
-    Each name is an IP address, a network, a user name or a user ID.
+    Each name is an IP address, a network, `@` and a host name, a user name or a user ID.
     """
 
     def __init__(self, names: Iterable[str]) -> None:
         self._uids = {0, os.geteuid()}
         self._networks = []
-        for name in names:
+        for name in (each for given in names for each in _resolved(given)):
             try:
                 self._networks.append(ipaddress.ip_network(name, strict=False))
             except ValueError:
@@ -40,6 +40,17 @@ class Peers:
                 return "a closed socket on this host"
             return "" if uid in self._uids else f"user {uid} on this host"
         return "" if any(address in each for each in self._networks) else str(address)
+
+
+def _resolved(name: str) -> list[str]:
+    """Return the addresses of `@HOST`, or any other name as it is."""
+    if not name.startswith("@"):
+        return [name]
+    try:
+        return [str(entry[4][0]) for entry in socket.getaddrinfo(name[1:], None)]
+    except OSError:
+        # The host's connections are then refused, with a message that names its address.
+        return []
 
 
 def _source_towards(connection: socket.socket) -> str:

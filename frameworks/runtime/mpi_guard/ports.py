@@ -17,10 +17,10 @@ import re
 import selectors
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
-from frameworks.runtime.mpi_guard import PEERS_VARIABLE
+from frameworks.runtime.mpi_guard import ANY, LOOPBACK, PEERS_VARIABLE, parse
 from frameworks.runtime.mpi_guard.peers import Peers
 from frameworks.runtime.mpi_guard.seccomp import Call, raw_address
 
@@ -35,8 +35,8 @@ _MAX_REPORTS: Final = 5
 class _Port:
     """A listening socket, and the guard's end (`bell`) of the launcher's stand-in for it."""
 
-    def __init__(self, listener: socket.socket, bell: socket.socket) -> None:
-        self.listener, self.bell = listener, bell
+    def __init__(self, listener: socket.socket, bell: socket.socket, peers: Peers) -> None:
+        self.listener, self.bell, self.peers = listener, bell, peers
         # The connections that the launcher has yet to accept, with their peers' addresses.
         self._admitted: deque[tuple[socket.socket, bytes]] = deque()
         self._blocked: deque[Call] = deque()
@@ -87,11 +87,16 @@ class _Port:
 class Ports:
     """The ports of all launchers below the guard.
 
-    The data of each key that is added to `selector` is a function to call when it is readable.
+    Args:
+        selector: The data of each key that is added is a function to call when it is readable.
+        variables: The environment of the guard's command, for a launcher that has dropped its rule.
+        stderr: The descriptor on which refusals are reported.
     """
 
-    def __init__(self, selector: selectors.BaseSelector, peers: Peers, *, loopback: bool) -> None:
-        self._selector, self._peers, self._loopback = selector, peers, loopback
+    def __init__(
+        self, selector: selectors.BaseSelector, variables: Mapping[str, str], stderr: int
+    ) -> None:
+        self._selector, self._variables, self._stderr = selector, variables, stderr
         self._by_stand_in: dict[int, _Port] = {}
         self._reported: set[str] = set()
 
@@ -102,7 +107,9 @@ class Ports:
         except OSError:
             port = None
         try:
-            if port is None:
+            if call.is_greeting():
+                call.succeed()
+            elif port is None:
                 if call.name == "listen" and _LAUNCHER.fullmatch(call.program()):
                     self._take_over(call)
                 else:
@@ -118,28 +125,29 @@ class Ports:
             call.fail(error.errno or errno.EIO)
 
     def _take_over(self, call: Call) -> None:
+        where, peers = parse({**self._variables, **call.variables()})
         stand_in, bell = socket.socketpair()
         with call.open_socket() as original, stand_in, contextlib.ExitStack() as on_failure:
             on_failure.enter_context(bell)
-            if original.family not in (socket.AF_INET, socket.AF_INET6):
+            if ANY in peers or original.family not in (socket.AF_INET, socket.AF_INET6):
                 call.resume()
                 return
-            listener = on_failure.enter_context(self._listener_for(original))
+            listener = on_failure.enter_context(self._listener_for(original, where))
             listener.listen(socket.SOMAXCONN)
             stand_in.setblocking(os.get_blocking(original.fileno()))
             call.replace_socket(stand_in)
             on_failure.pop_all()
             inode = os.fstat(stand_in.fileno()).st_ino
         listener.setblocking(False)
-        port = self._by_stand_in[inode] = _Port(listener, bell)
+        port = self._by_stand_in[inode] = _Port(listener, bell, Peers(peers))
         self._watch(listener, lambda: self._on_connection(port))
         # The bell becomes readable when the launcher closes the stand-in.
         self._watch(bell, lambda: self._close(inode))
         call.succeed()
 
-    def _listener_for(self, original: socket.socket) -> socket.socket:
+    def _listener_for(self, original: socket.socket, where: str) -> socket.socket:
         host, number, *_ = original.getsockname()
-        if not self._loopback or host not in _LOOPBACK_FOR:
+        if where != LOOPBACK or host not in _LOOPBACK_FOR:
             return original.dup()
         # A bound socket cannot move, so bind another one to its port before the original closes.
         moved = socket.socket(original.family)
@@ -155,7 +163,7 @@ class Ports:
     def _on_connection(self, port: _Port) -> None:
         connection, _ = port.listener.accept()
         try:
-            if not (stranger := self._peers.stranger(connection)):
+            if not (stranger := port.peers.stranger(connection)):
                 port.enqueue(connection)
                 return
         except OSError:
@@ -168,7 +176,7 @@ class Ports:
                 f"mesos-py: the MPI launcher refused a connection from {stranger}. If that is a "
                 f"part of the job, add its address or user to {PEERS_VARIABLE}\n"
             )
-            os.write(2, text.encode())
+            os.write(self._stderr, text.encode())
 
     def _close(self, inode: int) -> None:
         port = self._by_stand_in.pop(inode)

@@ -1,6 +1,6 @@
 """The guard's process, which runs a command and exits like it.
 
-The arguments are `loopback|network PEERS COMMAND...`.
+The arguments are `[--group-signals] RULE COMMAND...`.
 """
 
 from __future__ import annotations
@@ -8,17 +8,13 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
-import selectors
 import signal
-import socket
 import sys
 import threading
-from pathlib import Path
 from typing import Final, NoReturn
 
-from frameworks.runtime.mpi_guard import ANY, PEERS_VARIABLE, seccomp
-from frameworks.runtime.mpi_guard.peers import Peers
-from frameworks.runtime.mpi_guard.ports import Ports
+from frameworks.runtime import mpi_guard
+from frameworks.runtime.mpi_guard import ANY, PEERS_VARIABLE, seccomp, serving
 from mesos_py.base.prctl import set_parent_death_signal
 from mesos_py.base.syscalls import pidfd_open, pidfd_send_signal
 
@@ -30,19 +26,28 @@ _CANNOT_RUN: Final = 127
 
 
 def main() -> None:
-    where, listed, *command = sys.argv[1:]
-    names = f"{listed},{os.environ.get(PEERS_VARIABLE, '')}".replace(",", " ").split()
-    if ANY in names:
-        _execute(command)
+    has_group_signals = sys.argv[1] == mpi_guard.GROUP_SIGNALS
+    rule, *command = sys.argv[2 if has_group_signals else 1 :]
+    # Python may have added LC_CTYPE to its own environment.
+    variables = mpi_guard.for_command(seccomp.initial_variables("self"), rule)
+    if ANY in mpi_guard.parse(variables)[1] or seccomp.is_guarded():
+        _execute(command, variables)
+    held = signal.valid_signals() if has_group_signals else _FORWARDED
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, held)
+
+    def execute() -> NoReturn:
+        # Without its guard, the launcher could accept no connection.
+        set_parent_death_signal()
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        _execute(command, variables)
+
     try:
-        seccomp.check_host()
-        child, notifications = _start(command)
+        child, notifications = serving.start(os.fork, execute)
     except OSError as error:
         sys.exit(_explain(error))
-    _forward_signals(child)
-    with selectors.DefaultSelector() as selector:
-        ports = Ports(selector, Peers(names), loopback=where == "loopback")
-        _serve(selector, ports, child, notifications)
+    if not has_group_signals:
+        _forward_signals(child)
+    serving.serve(notifications, variables, 2, until=pidfd_open(child))
     _exit_like(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 
 
@@ -53,40 +58,12 @@ def _explain(error: OSError) -> str:
     )
 
 
-def _start(command: list[str]) -> tuple[int, int]:
-    """Start the command, and return its PID and the descriptor that reports its calls.
-
-    The child runs the command only once the guard has that descriptor. Raises OSError.
-    """
-    ours, theirs = socket.socketpair()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED)
-    if not (child := os.fork()):
-        ours.close()
-        # Without its guard, the launcher could accept no connection.
-        set_parent_death_signal()
-        theirs.send(b"%d" % seccomp.install_filter())
-        if not theirs.recv(16):
-            sys.exit(1)
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        _execute(command)
-    theirs.close()
-    with ours:
-        if not (number := ours.recv(16)):
-            # The child has printed why it could not install the filter.
-            sys.exit(1)
-        notifications = seccomp.copy_descriptor(child, int(number))
-        ours.send(b"go")
-    return child, notifications
-
-
-def _execute(command: list[str]) -> NoReturn:
-    # Undo what Python does at startup: it ignores these signals, and may set LC_CTYPE.
+def _execute(command: list[str], variables: dict[str, str]) -> NoReturn:
+    # Python ignores these signals, which the command would inherit.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)
-    original = Path("/proc/self/environ").read_bytes()
-    entries = [each.partition(b"=") for each in original.split(b"\0")]
     try:
-        os.execvpe(command[0], command, {name: value for name, _, value in entries if name})
+        os.execvpe(command[0], command, variables)
     except OSError as error:
         sys.stderr.write(f"mesos-py: cannot run {command[0]}: {error.strerror}\n")
         sys.exit(_CANNOT_RUN)
@@ -108,22 +85,6 @@ def _forward_signals(child: int) -> None:
                     pidfd_send_signal(process, received.si_signo)
 
     threading.Thread(target=forward, daemon=True).start()
-
-
-def _serve(selector: selectors.BaseSelector, ports: Ports, child: int, notifications: int) -> None:
-    """Answer calls and admit connections until the child has exited."""
-    selector.register(pidfd_open(child), selectors.EVENT_READ)
-    selector.register(
-        notifications, selectors.EVENT_READ, lambda: ports.answer(seccomp.Call(notifications))
-    )
-    while True:
-        handlers = [key.data for key, _ in selector.select()]
-        if None in handlers:
-            return
-        for handle in handlers:
-            # A caller or peer may be gone by now, which concerns no other.
-            with contextlib.suppress(OSError):
-                handle()
 
 
 def _exit_like(code: int) -> NoReturn:

@@ -12,6 +12,7 @@ import errno
 import fcntl
 import os
 import re
+import select
 import socket
 import struct
 from pathlib import Path
@@ -50,6 +51,8 @@ _RESPONSE: Final = struct.Struct("=QqiI")
 _ADDITION: Final = struct.Struct("=QIIII")
 _INSTRUCTION: Final = struct.Struct("=HBBI")
 _ADDRESS_BYTES: Final = 128
+# The descriptor and backlog of a call of `listen` that fails unless a guard answers it.
+_GREETING: Final = (-1, 0x4D5049)
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -73,6 +76,18 @@ def check_host() -> None:
         raise OSError(errno.ENOSYS, "Linux 5.9 or later on x86-64 or Arm64 is required")
     if Path("/proc/self").readlink().name != str(os.getpid()):
         raise OSError(errno.ESRCH, "/proc belongs to another PID namespace")
+
+
+def is_guarded() -> bool:
+    """Return whether a guard already answers this process's calls."""
+    return bool(_libc.listen(*_GREETING) == 0)
+
+
+def has_callers(notifications: int) -> bool:
+    """Return whether any process with the filter remains."""
+    poll = select.poll()
+    poll.register(notifications, select.POLLHUP)
+    return not poll.poll(0)
 
 
 def install_filter() -> int:
@@ -108,6 +123,13 @@ def copy_descriptor(pid: int, descriptor: int) -> int:
         os.close(process)
 
 
+def initial_variables(pid: int | str) -> dict[str, str]:
+    """Return the environment with which a process started. Raises OSError."""
+    text = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes())
+    entries = (each.partition("=") for each in text.split("\0"))
+    return {name: value for name, _, value in entries if name}
+
+
 def raw_address(of: socket.socket, *, peer: bool) -> bytes:
     """Return the `struct sockaddr` of a socket or of its peer. Raises OSError."""
     name = "getpeername" if peer else "getsockname"
@@ -132,6 +154,15 @@ class Call:
         self.name = _architecture().calls[number]
         self.arguments: list[int] = arguments
         self._descriptor = ctypes.c_int(arguments[0]).value
+
+    def is_greeting(self) -> bool:
+        """Return whether this is the call of `is_guarded`."""
+        backlog = ctypes.c_int(self.arguments[1]).value
+        return self.name == "listen" and (self._descriptor, backlog) == _GREETING
+
+    def variables(self) -> dict[str, str]:
+        """Return the environment with which the calling process started."""
+        return initial_variables(self._thread)
 
     def program(self) -> str:
         """Return the name of the calling process."""

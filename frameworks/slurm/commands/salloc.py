@@ -7,15 +7,18 @@ import os
 import shutil
 import signal
 import subprocess
+import tempfile
 import threading
 
 from frameworks.jobs.client import JobClient
+from frameworks.runtime import mpi_guard
 from frameworks.slurm.commands import allocating, outside, packing
 from frameworks.slurm.commands.console import complain
 from frameworks.slurm.core import defaults, environment, job_options
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.core.options import Options, refuse_operands
 from frameworks.slurm.node import host, shells
+from frameworks.slurm.node.mpi import detection, guards
 from mesos_py.errors import MesosPyError
 
 PARSER = job_options.SALLOC
@@ -44,13 +47,20 @@ def run(given: Options, argv: list[str]) -> int:
         raise SlurmError(f"Unable to find command {argv[0]!r}")
     for warning in job_options.warnings(list(job_options.ignored(options).values())):
         complain("salloc", warning, "warning")
-    with allocating.job("salloc", options, own) as job:
+    with (
+        allocating.job("salloc", options, own) as job,
+        tempfile.TemporaryDirectory(prefix="mesos-py-salloc-") as scratch,
+    ):
         allocating.say("salloc", options, f"Granted job allocation {job.number}")
         if not argv:
             return 0
         variables = environment.inheritable(own) | {"PWD": os.getcwd()}
         variables |= {k: v for k, v in job.variables.items() if not k.endswith(_OF_NODES)}
         variables = shells.with_commands(variables, packing.COMMANDS, is_interactive=os.isatty(0))
+        rule = mpi_guard.rule(mpi_guard.NETWORK, (f"@{each}" for each in job.record.hosts))
+        variables = guards.with_wrappers(mpi_guard.blocked(variables, rule), scratch)
+        if detection.has_launcher(argv):
+            argv = [*mpi_guard.HERE, rule, *argv]
         # The terminal sends these signals to the command too.
         for number in (signal.SIGINT, signal.SIGQUIT):
             signal.signal(number, lambda *_: None)

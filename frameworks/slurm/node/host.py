@@ -116,6 +116,14 @@ def open_stream(pattern: str, variables: Variables, mode: str) -> int:
         raise SlurmError(f"cannot open {path}: {error.strerror}") from None
 
 
+def find(program: str, variables: Variables) -> str:
+    """Return the path of a program. Unlike a shell, Slurm also looks in the working directory."""
+    if "/" in program:
+        return program
+    paths = [os.path.join(each, program) for each in (*os.get_exec_path(variables), ".")]
+    return next((p for p in paths if os.path.isfile(p) and os.access(p, os.X_OK)), paths[-1])
+
+
 def execute(argv: list[str], variables: Variables) -> None:
     """Exec a program. If that fails, exit with the errno as the exit code, as Slurm does."""
     # Restore the default handlers. Python ignores SIGPIPE and SIGXFSZ, and a shell ignores some
@@ -123,11 +131,7 @@ def execute(argv: list[str], variables: Variables) -> None:
     for number in (signal.SIGPIPE, signal.SIGXFSZ, *signals.FORWARDED):
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    paths = [argv[0]]
-    if "/" not in argv[0]:
-        # Unlike a shell, Slurm also finds a program in the working directory.
-        paths = [os.path.join(each, argv[0]) for each in (*os.get_exec_path(variables), ".")]
-    path = next((p for p in paths if os.path.isfile(p) and os.access(p, os.X_OK)), paths[-1])
+    path = find(argv[0], variables)
     try:
         os.execve(path, argv, variables | {"SLURM_TASK_PID": str(os.getpid())})
     except OSError as error:

@@ -5,6 +5,7 @@ import signal
 import sys
 import time
 
+from frameworks.runtime import mpi_guard
 from frameworks.slurm.core import environment, file_names, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import OutOfMemory, SlurmError
@@ -121,15 +122,23 @@ def _script_command(path: str, settings: Variables) -> list[str]:
 
 def _start_script(task: Variables, settings: Variables, variables: Variables) -> tuple[int, int]:
     """Start the batch script, and return its PID and its stderr."""
-    argv = _script_command(f"{task['MESOS_SANDBOX']}/{environment.SCRIPT_FILE}", settings)
+    path = f"{task['MESOS_SANDBOX']}/{environment.SCRIPT_FILE}"
+    argv = _script_command(path, settings)
     host.enter(settings["chdir"])
     files = [host.open_stream(settings.get("input", os.devnull), variables, "read")]
     for pattern in file_names.patterns(settings):
         files.append(host.open_stream(pattern, variables, settings["open-mode"]))
-    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
-    if not (shell := host.fork(files)):
+
+    def run(given: Variables) -> None:
         limits.apply(settings.get("limits", ""))
-        host.execute(argv, variables | {"ENVIRONMENT": "BATCH", "HOSTNAME": task["HOST"]})
+        host.execute(argv, given | {"ENVIRONMENT": "BATCH", "HOSTNAME": task["HOST"]})
+
+    signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    shell = (
+        guards.start_script(run, files, variables) if guards.names_launcher(host.read(path)) else 0
+    )
+    if not shell and not (shell := host.fork(files)):
+        run(variables)
     return shell, files[2]
 
 
@@ -165,9 +174,11 @@ def _run(task: Variables) -> int:
     for_steps |= {k: v for k, v in settings.items() if k in ("open-mode", "step-gpus", "commands")}
     for_steps |= {"gpus": task.get("CUDA_VISIBLE_DEVICES", ""), "mem": task["MESOS_TASK_MEM"]}
     for_steps["gpu-ids"] = task.get("MESOS_PY_DEVICES_GPUS", "")
-    variables, registry = host.restore_variables(settings, task) | job, Registry(sandbox)
-    variables["PATH"] = guards.wrap_launchers(sandbox, variables["PATH"], for_steps)
-    shells.save_profile(sandbox, job | {"PATH": variables["PATH"]}, settings["chdir"])
+    rule, registry = guards.rule_of(for_steps), Registry(sandbox)
+    variables = mpi_guard.blocked(host.restore_variables(settings, task) | job, rule)
+    variables = guards.with_wrappers(variables, sandbox)
+    profile = mpi_guard.blocked(job, rule) | {"PATH": variables["PATH"]}
+    shells.save_profile(sandbox, profile, settings["chdir"])
     if "holder" in settings:
         shell, stderr = _start_holder(registry, settings["holder"]), 2
         registry.save_job(job | for_steps)

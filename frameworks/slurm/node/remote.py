@@ -14,10 +14,16 @@ from frameworks.slurm.core import environment, signals
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, host, limits, link, memory
+from frameworks.slurm.node.mpi import guards
 
 Peer = channel.Channel | link.Link
 Request = dict[str, Any]
 _CHUNK = 65536
+
+
+def _is_of_step(request: Request) -> bool:
+    """Return whether a request is for a step's task, and not for the process that runs a step."""
+    return "gpus" in request
 
 
 def _variables_here(request: Request, task: Variables) -> Variables:
@@ -26,7 +32,7 @@ def _variables_here(request: Request, task: Variables) -> Variables:
     found = environment.merge(task, given) | {environment.JOB_DIRECTORY: task["MESOS_SANDBOX"]}
     if not os.path.isdir(given.get("TMPDIR", "/")):
         found["TMPDIR"] = task.get("TMPDIR", "/tmp")
-    if "gpus" in request:
+    if _is_of_step(request):
         return environment.for_step(found, task, request["gpus"], request["step-gpus"])
     return found
 
@@ -57,7 +63,8 @@ def _start(request: Request, task: Variables) -> tuple[int, list[int]]:
             os.umask(int(request["umask"]))
             host.enter(request["directory"])
             limits.apply(request["limits"])
-            host.execute(request["argv"], _variables_here(request, task))
+            execute = guards.execute_task if _is_of_step(request) else host.execute
+            execute(request["argv"], _variables_here(request, task))
         except SlurmError as error:
             host.write_all(2, os.fsencode(f"slurmstepd: error: {error}\n"))
         finally:

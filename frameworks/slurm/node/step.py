@@ -56,7 +56,7 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
     if "test-only" in options:
         return 0
     options = options | {"open-mode": step_options.open_mode(job | options)}
-    base = _base_variables(options, job, own)
+    base = mpi_guard.blocked(_base_variables(options, job, own), guards.rule_of(job))
     with contextlib.ExitStack() as stack:
         number, tasks = _admit(step, registry, options, own, stack)
         commands = [argv] * len(tasks)
@@ -185,10 +185,10 @@ def _become(
     try:
         host.drop_terminal()
         if not task.node and not pty:
-            host.execute(argv, environment.for_step(variables, here, task.gpus, task.step_gpus))
+            own = environment.for_step(variables, here, task.gpus, task.step_gpus)
+            guards.execute_task(argv, own)
         from frameworks.slurm.node import stand_in
 
-        argv = guards.on_other_node(argv, job) if task.node else argv
         request = stand_in.request_for(argv, variables, own_limits, pty=pty)
         request |= {"gpus": task.gpus, "step-gpus": task.step_gpus}
         port = int(job["ports"].split(",")[task.node]) if task.node else 0

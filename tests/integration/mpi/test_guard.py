@@ -28,11 +28,26 @@ with socket.create_server(("", 0)) as server:
         connection.close()
 sys.stdin.read()
 """
+# Runs a command below a supervisor that is no guard. Linux allows a process only one supervisor.
+UNGUARDABLE = [
+    sys.executable,
+    "-c",
+    """
+import os, sys, threading
+from frameworks.runtime.mpi_guard import seccomp, serving
+child, calls = serving.start(os.fork, lambda: os.execv(sys.argv[1], sys.argv[1:]))
+def resume():
+    while seccomp.has_callers(calls):
+        seccomp.Call(calls).resume()
+threading.Thread(target=resume, daemon=True).start()
+os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+""",
+]
 
 
 @contextmanager
 def guarded(*command, peers="", **options):
-    argv = [*mpi_guard.HERE, *mpi_guard.arguments([], loopback=True), *command]
+    argv = [*mpi_guard.HERE, mpi_guard.LOOPBACK, *command]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     env = os.environ | {mpi_guard.PEERS_VARIABLE: peers}
     with subprocess.Popen(argv, env=env, text=True, **pipes, **options) as process:
@@ -102,9 +117,27 @@ def test_guard_forwards_signals_and_its_command_dies_with_it():
     until(lambda: gone(pid))
 
 
+@pytest.mark.parametrize(
+    ("rule", "address"), [(mpi_guard.LOOPBACK, "127.0.0.1"), (mpi_guard.NETWORK, "0.0.0.0")]
+)
+def test_outer_guard_applies_the_rule_of_an_inner_guard(rule, address):
+    command = [*mpi_guard.HERE, rule, sys.executable, "-ISc", SERVER, "mpiexec", "None"]
+    with guarded(*command) as process:
+        port, guard = int(process.stdout.readline()), psutil.Process(process.pid)
+        assert ports_of(guard) == [(address, port)]
+        assert_served(port)
+
+
+@pytest.mark.needs("root")
+def test_guard_still_applies_its_rule_to_a_launcher_with_an_empty_environment():
+    with guarded("env", "-i", sys.executable, "-ISc", SERVER, "mpiexec", "None") as process:
+        port = int(process.stdout.readline())
+        assert ports_of(psutil.Process(process.pid)) == [("127.0.0.1", port)]
+        assert_dropped("127.0.0.1", port, uid=NOBODY)
+
+
 def test_guard_that_cannot_intercept_calls_does_not_run_its_command():
-    # Linux allows only one supervisor for a process.
-    with guarded(*mpi_guard.HERE, "loopback", "", "echo", "ran") as process:
-        out, err = process.communicate(timeout=LIMIT_S)
-    assert (process.returncode, out) == (1, "")
-    assert f"set {mpi_guard.PEERS_VARIABLE}=" in err
+    argv = [*UNGUARDABLE, *mpi_guard.HERE, mpi_guard.LOOPBACK, "echo", "ran"]
+    ended = subprocess.run(argv, capture_output=True, text=True, timeout=LIMIT_S)
+    assert (ended.returncode, ended.stdout) == (1, "")
+    assert f"set {mpi_guard.PEERS_VARIABLE}=" in ended.stderr

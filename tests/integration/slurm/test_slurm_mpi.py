@@ -22,11 +22,27 @@ int main(int argc, char **argv) {
     return MPI_Finalize();
 }
 """
+WAITING = r"""
+#include <mpi.h>
+#include <stdio.h>
+#include <unistd.h>
+int main() {
+    MPI_Init(0, 0);
+    MPI_Barrier(MPI_COMM_WORLD);
+    puts("ready");
+    fflush(stdout);
+    while (access("go", F_OK)) usleep(50000);
+    return MPI_Finalize();
+}
+"""
+# Puts the launcher and its daemons in a directory that is not on the job's PATH.
+MAKE_ENV = "mkdir -p env/bin; ln -s $(command -v $LAUNCHER hydra_pmi_proxy orted prted) env/bin"
 pytestmark = pytest.mark.needs("mpicc.mpich", "mpicc.openmpi")
 
 
 def variables_of(mpi):
     variables = {"MPI": mpi, "KIND": "pmi2" if mpi == "mpich" else "pmix"}
+    variables["LAUNCHER"] = f"mpirun.{mpi}"
     variables |= {"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1"}
     # The agents share a host name, so their ranks must not look for each other's shared memory.
     variables |= {"OMPI_MCA_btl": "self,tcp", "OMPI_MCA_pml": "ob1"}
@@ -63,15 +79,24 @@ def test_hidden_program_fails_with_a_remedy_that_works(in_job):
 @pytest.mark.parametrize("mpi", [MPICH, OPENMPI], ids=lambda mpi: mpi.name)
 @pytest.mark.parametrize(
     ("launch", "is_on_loopback"),
-    [("srun --mpi=$KIND -N1", True), ("srun --mpi=$KIND -N2", False), ("mpirun.$MPI", False)],
+    [
+        ("srun --mpi=$KIND -N1", True),
+        ("srun --mpi=$KIND -N2", False),
+        ("mpirun.$MPI", False),
+        # As after `conda activate`.
+        ("PATH=$PWD/env/bin:$PATH; mpirun.$MPI", False),
+        ("$PWD/env/bin/mpirun.$MPI", False),
+        # The script does not name these launchers.
+        ("$LAUNCHER", False),
+        ("mesos-py mpi guard env/bin/$LAUNCHER", False),
+    ],
 )
 def test_launchers_in_a_job_refuse_another_account(
     cluster, shell, tmp_path, mpi, launch, is_on_loopback
 ):
     command = shlex.join(gated(tmp_path, str(build(tmp_path, mpi.compiler))))
-    shell(
-        "sbatch -N2 -n4 -o out -e err job.sh", f"{launch} -n 2 {command}", **variables_of(mpi.name)
-    )
+    script = f"{launch} -n 2 {command}"
+    shell(f"{MAKE_ENV}; sbatch -N2 -n4 -o out -e err job.sh", script, **variables_of(mpi.name))
     try:
         waiting_ranks(tmp_path, 2)
         agents = [each.process.pid for each in cluster.agents]
@@ -88,3 +113,62 @@ def test_launchers_in_a_job_refuse_another_account(
         (tmp_path / "go").touch()
     shell("await '[ -z \"$(squeue -h)\" ]'")
     assert (tmp_path / "out").read_text().count("of 2: 1") == 2, (tmp_path / "err").read_text()
+
+
+@pytest.mark.parametrize("mpi", ["mpich", "openmpi"])
+@pytest.mark.parametrize("start", ["sbatch -QW job.sh", "srun bash job.sh", "salloc bash job.sh"])
+def test_launcher_runs_under_a_guard_or_refuses_with_a_remedy_that_works(shell, mpi, start):
+    script = """
+    exec > out 2> err
+    is_guarded() { "$@" -n 1 grep -c '^NoNewPrivs:.1' /proc/self/status; }
+    grep -c '^NoNewPrivs:.1' /proc/self/status
+    is_guarded $LAUNCHER
+    is_guarded env/bin/$LAUNCHER &> log || grep -q "put 'mesos-py mpi guard' before" log && echo refused
+    is_guarded mesos-py mpi guard env/bin/$LAUNCHER
+    """
+    found = shell(f"{MAKE_ENV}; {start}; cat out", script, **variables_of(mpi))
+    assert found == ["0", "1", "refused", "1"]
+
+
+@pytest.mark.parametrize("start", ["sbatch -QW job.sh", "srun bash job.sh", "salloc bash job.sh"])
+def test_script_that_names_a_launcher_may_find_it_anywhere(shell, start):
+    script = "env/bin/mpirun.mpich -n 1 grep -c '^NoNewPrivs:.1' /proc/self/status > out"
+    assert shell(f"{MAKE_ENV}; {start}; cat out", script, **variables_of("mpich")) == ["1"]
+
+
+@pytest.mark.parametrize(
+    ("flag", "script"), [("--batch", ": mpirun; . count.sh"), ("", "srun bash count.sh")]
+)
+def test_guarded_script_gets_a_signal_once(shell, tmp_path, flag, script):
+    (tmp_path / "count.sh").write_text("""#!/bin/bash
+    trap 'echo signalled' USR1; trap 'exit 0' USR2; : mpirun
+    touch ready; while :; do sleep 0.05 & wait; done
+    """)
+    assert shell(
+        f"""
+        job=$(sbatch --parsable -o out job.sh); await 'test -e ready'
+        scancel {flag} -s USR1 $job; await 'grep signalled out'
+        scancel {flag} -s USR2 $job; await '[ -z "$(squeue -h)" ]'
+        grep -c signalled out; sacct -nXPj $job -o state
+        """,
+        script,
+    ) == ["1", "COMPLETED"]
+
+
+@pytest.mark.parametrize("mpi", [MPICH, OPENMPI], ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("launch", ["", "mpirun.$MPI -n 2"], ids=["alone", "mpirun"])
+def test_no_daemon_of_mpi_listens_in_a_job_on_one_node(cluster, shell, tmp_path, mpi, launch):
+    (tmp_path / "wait.c").write_text(WAITING)
+    subprocess.run([mpi.compiler, "-o", "wait", "wait.c"], cwd=tmp_path, check=True)
+    variables = {k: v for k, v in variables_of(mpi.name).items() if k != "OMPI_MCA_btl"}
+    try:
+        code = "sbatch -N1 -n2 -o out job.sh; await 'grep ready out'"
+        shell(code, f"{launch} ./wait", **variables)
+        agents = [each.process.pid for each in cluster.agents]
+        names = {name for name, _ in listening(*agents) if not name.startswith("python")}
+        # A program that runs on its own is no launcher's rank, so it chooses its ports itself.
+        assert names <= (set() if launch else {"wait"})
+        assert len(guards_below(*agents)) == bool(launch)
+    finally:
+        (tmp_path / "go").touch()
+    shell("await '[ -z \"$(squeue -h)\" ]'")

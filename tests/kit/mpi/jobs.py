@@ -154,11 +154,17 @@ def waiting_ranks(directory: Path, count: int) -> list[psutil.Process]:
     return [psutil.Process(int(each.name[4:])) for each in directory.glob("pid-*")]
 
 
+def _reports_calls(descriptor: Path) -> bool:
+    with suppress(FileNotFoundError):
+        return descriptor.readlink().name == "anon_inode:seccomp notify"
+    return False
+
+
 def guards_below(*pids: int) -> list[psutil.Process]:
     """Return the guards of MPI launchers among the descendants of these processes."""
     found = []
     for each in (child for pid in pids for child in psutil.Process(pid).children(recursive=True)):
-        with suppress(psutil.NoSuchProcess):
-            if each.name().startswith("python") and "mpi_guard" in " ".join(each.cmdline()):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if any(map(_reports_calls, Path(f"/proc/{each.pid}/fd").iterdir())):
                 found.append(each)
     return found

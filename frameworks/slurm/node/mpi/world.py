@@ -18,6 +18,7 @@ import time
 import zlib
 from binascii import a2b_base64
 
+from frameworks.runtime import mpi_guard
 from frameworks.slurm.core import environment
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
@@ -81,7 +82,12 @@ class World:
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         words += ["-n", str(self._size), *host.python_command("mpi.placeholder")]
         self.process = subprocess.Popen(
-            [*guards.command(job, loopback=is_local), name, *words],
+            [
+                *mpi_guard.HERE,
+                mpi_guard.LOOPBACK if is_local else guards.rule_of(job),
+                name,
+                *words,
+            ],
             env=variables | own,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
