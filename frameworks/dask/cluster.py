@@ -21,7 +21,7 @@ from tornado.ioloop import IOLoop, PeriodicCallback
 from tornado.iostream import IOStream
 
 from frameworks.common.worker_pool import WorkerView
-from frameworks.dask import settings, worker
+from frameworks.dask import pages, settings, worker
 from frameworks.dask.advice import Advice
 from frameworks.dask.program import WorkerProgram
 from frameworks.dask.sizing import MB, Sizing, whole_number
@@ -218,7 +218,7 @@ class MesosCluster(SpecCluster):
         self._program = WorkerProgram(python, env or {}, _as_list(uris), in_image=bool(image))
         security = settings.choose_security(security, self._private)
         self._settings = settings.worker_settings(
-            self._sizing, worker_options or {}, self._program.env, security, private=self._private
+            self._sizing, worker_options or {}, self._program.env, security
         )
         options = settings.scheduler_settings(
             scheduler_options or {}, host, security, private=self._private
@@ -451,7 +451,9 @@ class MesosCluster(SpecCluster):
         if self._private and not options["dashboard"]:
             with dask.config.set(settings.PRIVATE_HTTP):
                 return Scheduler(**{"dashboard_address": "127.0.0.1:0", **options})
-        return Scheduler(**options)
+        scheduler = Scheduler(**options)
+        pages.keep_to_own_account(scheduler.http_server)
+        return scheduler
 
     def _scheduler_closing(self) -> None:
         """Close the cluster when the Dask scheduler shuts down, as after its `idle_timeout`."""

@@ -144,8 +144,6 @@ def worker_settings(
     options: Mapping[str, Any],
     env: Mapping[str, str],
     security: Security,
-    *,
-    private: bool,
 ) -> dict[str, Any]:
     """Return what `frameworks.dask.worker` needs, except addresses. Raises InvalidValue."""
     known = _parameters(Nanny) | _parameters(Worker)
@@ -175,9 +173,8 @@ def worker_settings(
         # resources.
         own = nanny.get("resources") or dask.config.get(_RESOURCES, {}, config=config)
         nanny["resources"] = assigned | own
-    if private:
+    if not nanny.get("dashboard"):
         dask.config.set(PRIVATE_HTTP, config=config)
-        nanny = {"dashboard": False, **nanny}
     tls = {name: getattr(security, name) for name in ("require_encryption", *_WORKER_TLS_FIELDS)}
     settings = {"config": config, "nanny": nanny, "security": tls}
     if (length := len(json.dumps(settings))) > MAX_SETTINGS_BYTES:

@@ -223,7 +223,12 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
     help="How long a worker without executors stays.",
 )
 @click.option("--port", type=_PORT, default=0, help="Spark master port.  [default: any]")
-@click.option("--ui-port", type=_PORT, default=0, help="Port of its web UI.  [default: any]")
+@click.option(
+    "--ui-port",
+    type=_PORT,
+    default=0,
+    help="Open its web UI to all accounts, on this port. Not on a secure cluster.",
+)
 def up(min_workers: int, max_workers: int, idle: float, **options: Any) -> None:
     """Run a cluster that applications share, until `down` or Ctrl-C.
 

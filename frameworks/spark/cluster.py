@@ -132,8 +132,10 @@ class SparkCluster:
         try:
             master_host = self.workers.start()
             self._host = host = self._host or own_address(master_host, "--host")
+            # The UI has no login for browsers, so it opens only for a user who names its port.
+            private = self._private or not self._ui_port
             self._master = master = SparkMaster(
-                self._spark, options.directory, host, self._ui_port, private=self._private
+                self._spark, options.directory, host, self._ui_port, private=private
             )
             url = master.start(self.conf, options.port)
         except BaseException:

@@ -115,8 +115,6 @@ _AUTHENTICATED: Final = {
     "spark.network.crypto.authEngineVersion": "2",
     "spark.network.crypto.saslFallback": "false",
 }
-# The driver's UI has no login, and shows queries and data paths.
-_SECURE: Final = {"spark.ui.enabled": "false"}
 # Unlike the default cipher, GCM detects tampering. It breaks jobs in releases without SPARK-56227.
 _GCM: Final = {"spark.network.crypto.cipher": "AES/GCM/NoPadding"}
 _GCM_SINCE: Final = (4, 3)
@@ -196,9 +194,10 @@ def cluster_conf(
     """
     sizing, authenticates = Sizing.of(conf), AUTHENTICATE.of(conf)
     result = {
-        # The web UIs have no login, so they must not let their readers end an application.
+        # The driver's UI has no login, and shows queries and data paths. If the user turns it on,
+        # it must still not let its readers end an application.
+        "spark.ui.enabled": "false",
         "spark.ui.killEnabled": "false",
-        **(_SECURE if secure else {}),
         **(_AUTHENTICATED if authenticates else {}),
         **(_GCM if authenticates and release >= _GCM_SINCE else {}),
         CORES.name: str(sizing.cores),

@@ -22,7 +22,7 @@ from mesos_py import MesosPyError, Refused, Resources
 from mesos_py.v1 import maintenance_pb2
 from tests.kit.cluster import Cluster
 from tests.kit.dask_clusters import dask_cluster, names, unrepeatable
-from tests.kit.listeners import assert_only_loopback
+from tests.kit.listeners import NOBODY, assert_dropped, assert_only_loopback
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, until
 from tests.kit.workers import kill_agent, resources, retiring, workers
@@ -140,6 +140,24 @@ def test_dask_cluster_without_security_refuses_a_peer_without_its_certificate(tm
     with Cluster(tmp_path) as mesos:
         mesos.start_agent()
         asyncio.run(use(mesos))
+
+
+@pytest.mark.needs("root")
+def test_pages_of_dask_are_closed_to_another_account_without_security(tmp_path):
+    with Cluster(tmp_path) as mesos:
+        mesos.start_agent(resources=ONE_CPU)
+        with dask_cluster(mesos, n_workers=1) as cluster:
+            cluster.wait_for_workers(1, LIMIT_S)
+            port = cluster.scheduler.http_server.port
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/json/identity.json") as page:
+                assert b"Scheduler" in page.read()
+            assert_dropped("127.0.0.1", port, uid=NOBODY)
+            (worker,) = cluster.scheduler.workers.values()
+            with pytest.raises(urllib.error.HTTPError, match="404") as caught:
+                urllib.request.urlopen(
+                    f"http://{worker.host}:{worker.services['dashboard']}/metrics"
+                )
+            caught.value.close()
 
 
 def test_secure_dask_cluster_turns_on_tls_and_hides_the_keys(tmp_path):

@@ -123,7 +123,7 @@ def test_launcher_runs_under_a_guard_or_refuses_with_a_remedy_that_works(shell, 
     is_guarded() { "$@" -n 1 grep -c '^NoNewPrivs:.1' /proc/self/status; }
     grep -c '^NoNewPrivs:.1' /proc/self/status
     is_guarded $LAUNCHER
-    is_guarded env/bin/$LAUNCHER &> log || grep -q "put 'mesos-py mpi guard' before" log && echo refused
+    is_guarded env/bin/$LAUNCHER &> log || grep -q "put 'mesos-py mpi guard'" log && echo refused
     is_guarded mesos-py mpi guard env/bin/$LAUNCHER
     """
     found = shell(f"{MAKE_ENV}; {start}; cat out", script, **variables_of(mpi))

@@ -1,6 +1,7 @@
 """Real Spark applications on clusters of their own."""
 
 import contextlib
+import http.client
 import re
 import signal
 import socket
@@ -29,8 +30,18 @@ def answer_to_a_request(address):
         return peer.recv(300)
 
 
+def serves_a_page(address):
+    with (
+        contextlib.suppress(OSError, http.client.HTTPException),
+        contextlib.closing(http.client.HTTPConnection(*address, timeout=LIMIT_S)) as connection,
+    ):
+        connection.request("GET", "/")
+        return connection.getresponse().status == 200
+    return False
+
+
 def assert_daemons_demand_the_secret(*roots):
-    """Assert that the Spark master and both workers take a request for a failed login."""
+    """Assert that the Spark master and both workers refuse a request and show no page."""
     processes = [p for root in roots for p in psutil.Process(root.pid).children(recursive=True)]
     daemons = []
     for each in processes:
@@ -41,6 +52,7 @@ def assert_daemons_demand_the_secret(*roots):
     for daemon in daemons:
         # The other port is the web UI.
         assert b"Unknown challenge" in b"".join(map(answer_to_a_request, ports_of(daemon)))
+        assert not any(map(serves_a_page, ports_of(daemon)))
 
 
 def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):

@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue, MesosPyError
 def test_workers_get_their_share_beside_configured_resources():
     sizing = Sizing.of(cores=4, gpus=2, resources={"fpgas": 4})
     with dask.config.set({"distributed.worker.resources.slots": 3}):
-        given = settings.worker_settings(sizing, {}, {}, Security(), private=False)
+        given = settings.worker_settings(sizing, {}, {}, Security())
 
     assert given["nanny"]["resources"] == {"GPU": 1, "fpgas": 2, "slots": 3}
 

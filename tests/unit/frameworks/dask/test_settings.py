@@ -12,9 +12,9 @@ from frameworks.dask.sizing import Sizing
 from mesos_py import InvalidValue, Resources
 
 
-def worker_settings(sizing=None, options=None, env=None, security=None, private=False):
+def worker_settings(sizing=None, options=None, env=None, security=None):
     arguments = sizing or Sizing.of(), options or {}, env or {}, security or Security()
-    return json.loads(json.dumps(settings.worker_settings(*arguments, private=private)))
+    return json.loads(json.dumps(settings.worker_settings(*arguments)))
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_workers_divide_their_task_as_in_dask_jobqueue(arguments, processes, thr
 def test_config_option_is_merged_with_the_other_worker_configuration():
     extra = {"distributed": {"worker": {"daemon": False}}, "array.chunk-size": "1MiB"}
     with dask.config.set({"distributed.worker.memory.spill": 0.5}):
-        config = worker_settings(options={"config": extra}, private=True)["config"]
+        config = worker_settings(options={"config": extra})["config"]
     assert config["array"] == {"chunk-size": "1MiB"}
     assert config["distributed"]["worker"].keys() >= {"daemon", "memory", "http"}
 

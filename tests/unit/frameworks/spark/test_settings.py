@@ -134,7 +134,7 @@ def test_ui_port_properties_do_not_override_the_daemons_command_lines():
 def test_authentication_and_encryption_are_on_by_default(secure):
     assert cluster_conf({}, secure=secure)[settings.SECRET] == "generated"
     assert cluster_conf({settings.SECRET: "mine"}, secure=secure)[settings.SECRET] == "mine"
-    assert ("spark.ui.enabled" in cluster_conf({}, secure=secure)) == secure
+    assert cluster_conf({}, secure=secure)["spark.ui.enabled"] == "false"
     conf = cluster_conf({"spark.master.rest.enabled": "true"}, secure=secure)
     daemons = settings.daemon_conf(conf)
     assert daemons["spark.authenticate"] == daemons["spark.network.crypto.enabled"] == "true"
