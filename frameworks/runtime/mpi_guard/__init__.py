@@ -27,9 +27,10 @@ GROUP_SIGNALS = "--group-signals"
 # Ranks on one host talk through shared memory, so these defaults keep them from opening TCP ports.
 # The list for Open MPI replaces Debian's, and so repeats the components that Debian excludes.
 ONE_HOST_VARIABLES = {"UCX_TLS": "^tcp", "OMPI_MCA_btl": "^tcp,uct,openib,ofi"}
-# MPICH, Open MPI 4 and Open MPI 5 each look up a component by one of these variables before they
-# open a port to the network. If the component is unknown, they print its name and exit.
-_COMPONENTS = ("HYDRA_RMK", "OMPI_MCA_routed", "PRTE_MCA_state")
+# MPICH, Open MPI 4 and Open MPI 5 look up components by these variables before they open a port to
+# the network. If a component is unknown, they print its name and exit. Open MPI 4 has two, because
+# people often choose one of them with `--mca`.
+_COMPONENTS = ("HYDRA_RMK", "OMPI_MCA_plm", "OMPI_MCA_routed", "PRTE_MCA_state")
 # Open MPI would cut the name at a comma.
 _REFUSAL = "(mesos-py: put 'mesos-py mpi guard' before your command to keep strangers out of MPI)"
 # Without this setting, Open MPI 4 starts a launcher's daemon for a program that runs on its own.

@@ -130,6 +130,13 @@ def test_launcher_runs_under_a_guard_or_refuses_with_a_remedy_that_works(shell, 
     assert found == ["0", "1", "refused", "1"]
 
 
+@pytest.mark.parametrize("option", ["routed direct", "plm isolated"])
+def test_open_mpi_without_a_guard_refuses_although_an_option_chooses_a_component(shell, option):
+    script = f"env/bin/$LAUNCHER --mca {option} -n 1 touch ran"
+    code = f"{MAKE_ENV}; sbatch -QW -o out job.sh || grep -q 'mesos-py mpi guard' out; ls"
+    assert shell(code, script, **variables_of("openmpi")) == ["env", "job.sh", "out"]
+
+
 @pytest.mark.parametrize("start", ["sbatch -QW job.sh", "srun bash job.sh", "salloc bash job.sh"])
 def test_script_that_names_a_launcher_may_find_it_anywhere(shell, start):
     script = "env/bin/mpirun.mpich -n 1 grep -c '^NoNewPrivs:.1' /proc/self/status > out"

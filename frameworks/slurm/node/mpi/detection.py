@@ -20,8 +20,8 @@ _PROGRAMS = {
 LIBRARIES = {"pmix": "Open MPI", "pmi2": "MPICH"}
 # Version 12 is the binary interface of MPICH and of the libraries that derive from MPICH.
 _LIBRARY = re.compile(r"(/\S*)/libmpi(?:ch)?\.so\.([0-9]+)")
-_LAUNCHER = re.compile(r"mpirun.*|mpiexec.*|orted|prted|hydra_\w+")
-_WRAPPER = re.compile(rb"#![^\n]*sh\b(?s:.*)\n[^#\n]*\bmpi(run|exec)")
+_LAUNCHER = re.compile(r"mpirun.*|mpiexec.*|[op]rted|[op]rterun|hydra_\w+")
+_WRAPPER = re.compile(rb"#![^\n]*sh\b(?s:.*)\n[^#\n]*\b(mpirun|mpiexec|[op]rterun)")
 _LOAD_MPI4PY = (
     "import mpi4py; mpi4py.rc.initialize = False; from mpi4py import MPI; "
     "print(open('/proc/self/maps').read())"

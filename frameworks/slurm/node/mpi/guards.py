@@ -16,10 +16,10 @@ from frameworks.slurm.core.environment import JOB_DIRECTORY, Variables
 from frameworks.slurm.node import host
 from frameworks.slurm.node.shells import quoted
 
+_NAMES = ("mpirun", "mpiexec", "orterun", "prterun")
 _LAUNCHERS = [
-    f"{name}{suffix}"
-    for name in ("mpirun", "mpiexec")
-    for suffix in ("", ".openmpi", ".mpich", ".hydra")
+    *_NAMES,
+    *(f"{name}.{suffix}" for name in _NAMES[:2] for suffix in ("openmpi", "mpich", "hydra")),
 ]
 # The name of the directory with a wrapper for each launcher on the job's PATH.
 _WRAPPERS = "slurm_mpi"
@@ -41,8 +41,8 @@ def rule_of(job: Variables) -> str:
 
 def names_launcher(script: bytes) -> bool:
     """Return whether a script has the name of a launcher outside of its comment lines."""
-    lines = (each for each in script.splitlines() if b"mpirun" in each or b"mpiexec" in each)
-    return any(not each.lstrip().startswith(b"#") for each in lines)
+    code = b"\n".join(each for each in script.splitlines() if not each.lstrip().startswith(b"#"))
+    return any(name.encode() in code for name in _NAMES)
 
 
 def start_script(run: Callable[[Variables], None], files: list[int], variables: Variables) -> int:

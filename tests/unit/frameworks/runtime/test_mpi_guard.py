@@ -35,6 +35,7 @@ def test_job_on_one_host_keeps_tcp_if_the_user_names_further_peers():
     [
         (b"#!/bin/sh\nmodule load mpi && /opt/bin/mpiexec ./a", True),
         (b"#!/usr/bin/python3\r\nrun(['mpirun', './a'])\r\n", True),
+        (b"#!/bin/sh\norterun ./a", True),
         (b"#!/bin/sh\n#SBATCH -J mpirun\n  # mpirun ./a\nsudo ./a", False),
     ],
 )
