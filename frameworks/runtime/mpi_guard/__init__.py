@@ -87,4 +87,5 @@ def blocked(variables: Mapping[str, str], its_rule: str) -> dict[str, str]:
 def for_command(variables: Mapping[str, str], its_rule: str) -> dict[str, str]:
     """Return the environment of a command that runs under a guard."""
     found = _restored(variables) | {RULE_VARIABLE: its_rule}
-    return ONE_HOST_VARIABLES | found if parse(found) == (ONE_HOST, []) else found
+    where, peers = parse(found)
+    return ONE_HOST_VARIABLES | found if where == ONE_HOST and ANY not in peers else found

@@ -47,8 +47,21 @@ def main() -> None:
         sys.exit(_explain(error))
     if not has_group_signals:
         _forward_signals(child)
-    serving.serve(notifications, variables, 2, until=pidfd_open(child))
-    _exit_like(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+    server = serving.Server(notifications, variables, 2)
+    server.serve_until(pidfd_open(child))
+    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    if server.is_needed() and not os.fork():
+        _serve_in_background(server)
+    _exit_like(code)
+
+
+def _serve_in_background(server: serving.Server) -> NoReturn:
+    """Serve the processes that outlive the command, without holding the caller's pipes open."""
+    null = os.open(os.devnull, os.O_RDWR)
+    for stream in range(3):
+        os.dup2(null, stream)
+    server.serve()
+    os._exit(0)
 
 
 def _explain(error: OSError) -> str:

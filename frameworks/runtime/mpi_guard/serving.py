@@ -45,23 +45,32 @@ def start(fork: Callable[[], int], execute: Callable[[], None]) -> tuple[int, in
     return child, notifications
 
 
-def serve(
-    notifications: int, variables: Mapping[str, str], stderr: int, until: int | None = None
-) -> None:
-    """Answer calls and admit connections, until the descriptor `until` is readable or forever."""
-    with selectors.DefaultSelector() as selector:
-        ports = Ports(selector, variables, stderr)
+class Server:
+    """Answers the calls that `notifications` reports. `Ports` describes the other arguments."""
 
-        def answer() -> None:
-            if seccomp.has_callers(notifications):
-                ports.answer(seccomp.Call(notifications))
-            else:
-                selector.unregister(notifications)
+    def __init__(self, notifications: int, variables: Mapping[str, str], stderr: int) -> None:
+        self._notifications, self._selector = notifications, selectors.DefaultSelector()
+        ports = Ports(self._selector, variables, stderr)
+        self._selector.register(
+            notifications, selectors.EVENT_READ, lambda: ports.answer(seccomp.Call(notifications))
+        )
 
-        selector.register(notifications, selectors.EVENT_READ, answer)
-        if until is not None:
-            selector.register(until, selectors.EVENT_READ)
-        while None not in (handlers := [key.data for key, _ in selector.select()]):
+    def is_needed(self) -> bool:
+        """Return whether a process with the filter remains. Its calls fail without a server."""
+        return seccomp.has_callers(self._notifications)
+
+    def serve_until(self, readable: int) -> None:
+        """Serve until a descriptor is readable, or until the server is no longer needed."""
+        self._selector.register(readable, selectors.EVENT_READ)
+        self.serve()
+        self._selector.unregister(readable)
+
+    def serve(self) -> None:
+        """Answer calls and admit connections for as long as the server is needed."""
+        while True:
+            handlers = [key.data for key, _ in self._selector.select()]
+            if None in handlers or not self.is_needed():
+                return
             for handle in handlers:
                 # A caller or peer may be gone by now, which concerns no other.
                 with contextlib.suppress(OSError):

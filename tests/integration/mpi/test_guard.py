@@ -136,6 +136,17 @@ def test_guard_still_applies_its_rule_to_a_launcher_with_an_empty_environment():
         assert_dropped("127.0.0.1", port, uid=NOBODY)
 
 
+def test_process_that_outlives_the_command_can_still_listen():
+    # The server starts only once the guard has exited and the test has sent a line.
+    script = 'exec 3<&0; (read -r _; exec "$@") <&3 & exit 7'
+    with guarded(
+        "sh", "-c", script, "sh", sys.executable, "-ISc", SERVER, "rank", "None"
+    ) as process:
+        assert process.wait(LIMIT_S) == 7
+        print(file=process.stdin, flush=True)
+        assert_served(int(process.stdout.readline()), count=3)
+
+
 def test_guard_that_cannot_intercept_calls_does_not_run_its_command():
     argv = [*UNGUARDABLE, *mpi_guard.HERE, mpi_guard.LOOPBACK, "echo", "ran"]
     ended = subprocess.run(argv, capture_output=True, text=True, timeout=LIMIT_S)

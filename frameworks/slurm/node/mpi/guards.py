@@ -62,8 +62,8 @@ def start_script(run: Callable[[Variables], None], files: list[int], variables: 
         shell, notifications = serving.start(lambda: host.fork(files), lambda: run(variables))
     except OSError:
         return 0
-    arguments = notifications, variables, files[2]
-    threading.Thread(target=serving.serve, args=arguments, daemon=True).start()
+    server = serving.Server(notifications, variables, files[2])
+    threading.Thread(target=server.serve, daemon=True).start()
     return shell
 
 

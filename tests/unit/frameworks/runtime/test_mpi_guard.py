@@ -26,8 +26,9 @@ def test_job_on_one_host_does_not_turn_off_tcp_for_a_job_that_it_submits():
     assert second == {RULE_VARIABLE: NETWORK, "OMPI_MCA_btl": "self,tcp"}
 
 
-def test_job_on_one_host_keeps_tcp_if_the_user_names_further_peers():
-    assert "UCX_TLS" not in mpi_guard.for_command({PEERS_VARIABLE: "10.0.0.0/8"}, ONE_HOST)
+@pytest.mark.parametrize(("peers", "expected"), [("1234", "^tcp"), ("*", None)])
+def test_ranks_on_one_host_keep_tcp_only_while_the_guard_is_off(peers, expected):
+    assert mpi_guard.for_command({PEERS_VARIABLE: peers}, ONE_HOST).get("UCX_TLS") == expected
 
 
 @pytest.mark.parametrize(
