@@ -7,7 +7,7 @@ from pathlib import Path
 
 from frameworks.jobs.client import JobClient
 from mesos_py.security.authorization import grants
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import ON, Cluster
 from tests.kit.local import LIMIT_S
 from tests.kit.masters import Masters
 from tests.kit.security import SecureCluster
@@ -25,22 +25,24 @@ _SLURM_PROGRAMS = {
 def running_site(directory, kind="open", nodes=NODES, users=(USER,), venv=sys.prefix):
     """Yield a `Site` whose `kind` is "open", "secure" or "zookeeper"."""
     flags = {"revocation_grace": "1s", "http_port_file": str(directory / "master.http")}
+    # Several accounts share the cluster, which needs security or --insecure.
+    shared = {} if kind == "secure" else {"insecure": ON}
     if kind == "zookeeper":
-        cluster = Masters(directory, count=2)
+        cluster = Masters(directory, count=2, **shared)
     elif kind == "secure":
         cluster = SecureCluster(directory, **flags)
         for user in users:
             cluster.authority.issue_certificate(user)
             cluster.authority.grant(user, grants.user_grants(user, ["*"], [user]))
     else:
-        cluster = Cluster(directory, **flags)
+        cluster = Cluster(directory, **shared, **flags)
     with cluster:
         if kind == "secure":
             # Jobs must find the master at the same port after a restart.
             cluster.master.flags["http_port"] = str(cluster.http_port)
         for number, name in enumerate(nodes, 21):
             ports = f"ports:[{number}000-{number}099]"
-            agent = cluster.agent(name, f"cpus:{CPUS};mem:{MEM_MB};{ports}")
+            agent = cluster.agent(name, f"cpus:{CPUS};mem:{MEM_MB};{ports}", **shared)
             if len(nodes) > 1:
                 _set_kernel_host_name(agent)
             agent.launch()
