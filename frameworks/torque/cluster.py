@@ -21,6 +21,7 @@ from mesos_py import (
 )
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidResources
+from mesos_py.model import open_loopback
 from mesos_py.resources.usable import usable
 from mesos_py.v1.types_pb2 import Role
 
@@ -126,6 +127,7 @@ def build_task(entry: NodeEntry, room: Room, daemon: Daemon, overhead_mb: int) -
         room.offer,
         daemon.command,
         resources=needs,
-        env=daemon.environment,
+        # The jobs of all accounts call the node's daemon, which authenticates them itself.
+        env={**daemon.environment, open_loopback.VARIABLE: "1"},
         kill_grace_s=_KILL_GRACE_S,
     )

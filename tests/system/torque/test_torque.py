@@ -41,6 +41,14 @@ def batch() -> Iterator[Batch]:
                 yield made
 
 
+def test_job_of_another_account_can_start_a_step_on_a_node_on_loopback(batch):
+    batch.work.chmod(0o1777)
+    # The agent needs a second to notice the port of a task that runs as root.
+    job_id = batch.submit("#!/bin/sh\nsleep 3\nsrun id -un\n", "-N", "theirs", before=SOMEBODY)
+    batch.wait_for_job(job_id, "COMPLETED")
+    assert (batch.work / f"theirs.o{job_id}").read_text() == "nobody\n"
+
+
 @pytest.mark.extended
 def test_slurm_nodes_start_for_queued_jobs_and_stop_when_idle(batch):
     """Check that jobs queue without nodes, then run and release the nodes, repeatedly."""
