@@ -14,7 +14,7 @@ from mesos_py.security.authority import Authority
 from tests.compat import live, samples
 from tests.compat.release import versions_since
 from tests.compat.upgrading import releases_since, source_of, start_current, upgrade, wait_for_file
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import ON, Cluster
 from tests.kit.local import environment
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, gone, until
@@ -175,7 +175,9 @@ def test_upgraded_job_tracker_finishes_a_job_on_workers_of_an_earlier_release(tm
     started = tmp_path / "started"
     reducer = f"sh -c 'echo once >> {started}; {wait_for_file(tmp_path / 'upgraded')}; cat'"
     with Cluster(tmp_path) as cluster:
-        cluster.start_agent("a", samples.AGENT_RESOURCES)
+        # The executors of 0.1.0 send no token, which only --insecure accepts.
+        flags = {"insecure": ON} if release.version == "0.1.0" else {}
+        cluster.start_agent("a", samples.AGENT_RESOURCES, **flags)
         with live.tracker(cluster, release.python) as port:
             with mapreduce.submit(
                 tracker=f"127.0.0.1:{port}",

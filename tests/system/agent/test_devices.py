@@ -135,7 +135,7 @@ async def test_nested_container_gets_its_parents_devices(master, host, gpus):
 @pytest.mark.extended
 async def test_task_survives_enabling_devices_and_a_restart_without_cdi_files(master, host, gpus):
     agent = await host.start("--resources", "cpus:4;gpus:2", *CGROUPS)
-    assert await start(master, agent, gpus, "old", 1) == Probe((0, 1), "unset", "unset", "gpus=0")
+    assert await start(master, agent, gpus, "old", 1) == Probe((0, 1), "0", "0", "gpus=0")
     await host.kill()
     gpus.spec_file.unlink()
     agent = await host.start(*gpus.flags, *CGROUPS)
