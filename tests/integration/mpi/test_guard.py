@@ -28,7 +28,7 @@ with socket.create_server(("", 0)) as server:
         connection.close()
 sys.stdin.read()
 """
-# Runs a command below a supervisor that is no guard. Linux allows a process only one supervisor.
+# Runs a command under another seccomp supervisor. Linux allows only one supervisor per process.
 UNGUARDABLE = [
     sys.executable,
     "-c",

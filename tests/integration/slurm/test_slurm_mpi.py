@@ -173,7 +173,7 @@ def test_no_daemon_of_mpi_listens_in_a_job_on_one_node(cluster, shell, tmp_path,
         shell(code, f"{launch} ./wait", **variables)
         agents = [each.process.pid for each in cluster.agents]
         names = {name for name, _ in listening(*agents) if not name.startswith("python")}
-        # A program that runs on its own is no launcher's rank, so it chooses its ports itself.
+        # A program that starts without a launcher chooses its own ports.
         assert names <= (set() if launch else {"wait"})
         assert len(guards_below(*agents)) == bool(launch)
     finally:
