@@ -10,8 +10,9 @@ from agent.containers.recovery import pidfd_watcher
 from agent.core.state.records import Executor
 from agent.isolation.cgroups.files import MOUNTINFO, Group
 from agent.isolation.cgroups.teardown import CgroupKiller
+from agent.os_level.signalling.process_facts import pending_signals
 from agent.os_level.signalling.targets import send_quietly
-from agent.os_level.stopping import ProcessTable, is_stopped
+from agent.os_level.stopping import Process, ProcessTable, is_stopped
 from mesos_py.host.cgroup_mounts import choose_mounts, lineage, mounts_of, own_groups
 
 
@@ -24,10 +25,19 @@ def thaw(executor: Executor) -> None:
     if not executor.terminating:
         found = ProcessTable().generations(container_id, pid, ticks, {})
         # Children continue before their parents, so that no parent finds a stopped child.
-        for generation in reversed(found) if found and any(map(is_stopped, found[0])) else ():
+        for generation in reversed(found) if found and any(map(_was_stopped, found[0])) else ():
             for process in generation:
                 send_quietly(process, signal.SIGCONT)
     thaw_cgroup(container_id, live.pid)
+
+
+def _was_stopped(process: Process) -> bool:
+    """Return whether a process got SIGSTOP, even if the signal has not taken effect yet.
+
+    A process that is inside vfork only stops after its child has called exec. If the child was
+    stopped too, the parent's signal stays pending for good.
+    """
+    return signal.SIGSTOP in pending_signals(process) or is_stopped(process)
 
 
 def thaw_cgroup(container_id: str, pid: int) -> bool:

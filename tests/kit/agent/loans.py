@@ -48,13 +48,16 @@ class LendingHost(Host):
         self.container = container
         self.pid = 0
 
-    async def start_busy(self, *flags: str, **info: Any) -> None:
-        """Start the agent and the task, and wait until all of its processes are at work."""
+    async def start_task(self, script: str, *flags: str, **info: Any) -> None:
         await self.start(*self.flags, *flags)
-        task = command("t", BUSY, container=self.container, grace_s=LONG_S, **info)
+        task = command("t", script, container=self.container, grace_s=LONG_S, **info)
         task.resources.extend(Resources.of(mem=64).to_proto())
         self.master.run(task)
         self.pid = (await self.master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
+
+    async def start_busy(self, *flags: str, **info: Any) -> None:
+        """Start the agent and the task, and wait until all of its processes are at work."""
+        await self.start_task(BUSY, *flags, **info)
         await eventually(lambda: all(self.counts()))
 
     def file(self, name: str) -> Path:
