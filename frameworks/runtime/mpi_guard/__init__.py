@@ -87,5 +87,4 @@ def blocked(variables: Mapping[str, str], its_rule: str) -> dict[str, str]:
 def for_command(variables: Mapping[str, str], its_rule: str) -> dict[str, str]:
     """Return the environment of a command that runs under a guard."""
     found = _restored(variables) | {RULE_VARIABLE: its_rule}
-    where, peers = parse(found)
-    return ONE_HOST_VARIABLES | found if where == ONE_HOST and ANY not in peers else found
+    return ONE_HOST_VARIABLES | found if parse(found)[0] == ONE_HOST else found

@@ -179,3 +179,10 @@ def test_no_daemon_of_mpi_listens_in_a_job_on_one_node(cluster, shell, tmp_path,
     finally:
         (tmp_path / "go").touch()
     shell("await '[ -z \"$(squeue -h)\" ]'")
+
+
+@pytest.mark.parametrize("launcher", ["mpirun.$MPI", "/usr/bin/mpirun.$MPI"])
+def test_ranks_on_one_node_get_no_tcp_while_the_guard_is_off(shell, launcher):
+    variables = {k: v for k, v in variables_of(MPICH.name).items() if k != "UCX_TLS"}
+    code = "MESOS_PY_MPI_PEERS='*' sbatch -W -N1 -o out job.sh >/dev/null; cat out"
+    assert shell(code, f"{launcher} -n 1 printenv UCX_TLS", **variables) == ["^tcp"]

@@ -57,7 +57,9 @@ def start_script(run: Callable[[Variables], None], files: list[int], variables: 
 
     variables = mpi_guard.for_command(variables, variables[mpi_guard.RULE_VARIABLE])
     if mpi_guard.ANY in mpi_guard.parse(variables)[1]:
-        return 0
+        if not (shell := host.fork(files)):
+            run(variables)
+        return shell
     try:
         shell, notifications = serving.start(lambda: host.fork(files), lambda: run(variables))
     except OSError:

@@ -26,9 +26,9 @@ def test_job_on_one_host_does_not_turn_off_tcp_for_a_job_that_it_submits():
     assert second == {RULE_VARIABLE: NETWORK, "OMPI_MCA_btl": "self,tcp"}
 
 
-@pytest.mark.parametrize(("peers", "expected"), [("1234", "^tcp"), ("*", None)])
-def test_ranks_on_one_host_keep_tcp_only_while_the_guard_is_off(peers, expected):
-    assert mpi_guard.for_command({PEERS_VARIABLE: peers}, ONE_HOST).get("UCX_TLS") == expected
+@pytest.mark.parametrize("peers", ["1234", "*"])
+def test_ranks_on_one_host_get_no_tcp_whichever_peers_are_admitted(peers):
+    assert mpi_guard.for_command({PEERS_VARIABLE: peers}, ONE_HOST)["UCX_TLS"] == "^tcp"
 
 
 @pytest.mark.parametrize(
