@@ -89,8 +89,12 @@ class Gate:
 
         return wait
 
+    def arrivals(self):
+        """Return the partition and the worker's pid of each attempt that reached the gate."""
+        return [tuple(map(int, each.name.split("-"))) for each in self.came.iterdir()]
+
     def until_came(self, count):
-        until(lambda: len(list(self.came.iterdir())) >= count, LIMIT_S)
+        until(lambda: len(self.arrivals()) >= count, LIMIT_S)
 
     def open(self):
         self.path.touch()
@@ -149,13 +153,16 @@ def test_rdd_results_stay_correct_after_losing_an_executor_or_an_agent(cluster, 
         assert kept.sum() == 140
         until(lambda: len(executors(cluster)) >= 2)
         job = Later(lambda: sorted(counted(sc, gate.waits()).collect()))
-        gate.until_came(2)
-        # Kill an executor during a reduce: its cache is lost, but not its shuffle output.
-        (parents(cluster, first) + parents(cluster, second))[0].kill()
-        until(lambda: len(executors(cluster)) >= 2)
         gate.until_came(3)
+        # Kill an executor during a reduce: its cache is lost, but not its shuffle output.
+        partition, worker = min(gate.arrivals())
+        running = parents(cluster, first) + parents(cluster, second)
+        (victim,) = set(running) & set(psutil.Process(worker).parents())
+        victim.kill()
+        # Open the gate now, because the retry may wait for a slot that another task holds.
         gate.open()
         assert job.result() == COUNTS
+        assert [index for index, _ in gate.arrivals()].count(partition) >= 2
         assert kept.sum() == 140
 
         # Kill an agent and its executors: its maps are recomputed elsewhere.
