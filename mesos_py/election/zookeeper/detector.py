@@ -41,6 +41,9 @@ class ZooKeeperDetector(Detector):
         self._leader: Address | None = None
         # The node that `_leader` was read from.
         self._node: str | None = None
+        # The leader's node and address, which differ after every election. `_node` cannot serve for
+        # this, because it is also cleared to force another read of the same node.
+        self._term: tuple[str | None, Address | None] = (None, None)
         # The ZooKeeper node of the master that is next in line to lead, and that master's address
         # once it has been read.
         self._next_node: str | None = None
@@ -95,7 +98,10 @@ class ZooKeeperDetector(Detector):
 
     async def news(self, left: Address) -> None:
         with self._watching() as changed:
-            while self._leader == left:
+            # A restarted master can replace its own node between two reads, so the address alone
+            # does not show an election.
+            term = self._term
+            while self._leader == left and self._term == term:
                 changed.clear()
                 await changed.wait()
             while self._leader is None:
@@ -252,8 +258,9 @@ class ZooKeeperDetector(Detector):
 
     def _set_leader(self, node: str | None, leader: Address | None) -> None:
         self._node = node
-        if leader == self._leader:
+        if (node, leader) == self._term:
             return
+        self._term = (node, leader)
         self._leader = leader
         log.info("leader changed", leader=str(leader) if leader is not None else None, node=node)
         for changed in self._watchers:

@@ -20,6 +20,7 @@ from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 from mesos_py.base.address import Address
 from mesos_py.election import Standing, parse_contender, parse_master
 from mesos_py.election.search import ZooKeeperSearch
+from mesos_py.election.zookeeper import layout
 from mesos_py.election.zookeeper.detector import ZooKeeperDetector, find_leader
 from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.errors import MasterUnreachable, Refused, Unavailable
@@ -406,6 +407,27 @@ async def test_leader_detector_signals_a_change_only_for_a_different_or_reelecte
             assert not early.done()
     early.cancel()
     await detector.close()
+
+
+async def test_leader_detector_signals_a_reelection_although_it_saw_no_gap(zk, path, admin) -> None:
+    prefix, address = f"{path}/json.info_", Address("127.0.0.1", 5001)
+    data = layout.encode(info_of(address.port))
+    old = admin.create(prefix, data, ephemeral=True, sequence=True, makepath=True)
+    admin.create(prefix, data, ephemeral=True, sequence=True)
+    detector = detecting(zk.url(path))
+    async with AsyncExitStack() as stack, asyncio.timeout(LIMIT_S):
+        stack.push_async_callback(detector.close)
+        assert await detector.leader() == address
+        news = asyncio.create_task(detector.news(address))
+        stack.callback(news.cancel)
+        # A failed connection makes the detector read the same node again, which is no election.
+        detector.failed(address)
+        await until(lambda: not detector._needs_sync and detector._node)
+        await asyncio.sleep(0)
+        assert not news.done()
+        admin.delete(old)
+        await news
+        assert await detector.leader() == address
 
 
 @pytest.mark.extended
