@@ -420,7 +420,7 @@ async def test_leader_detector_signals_a_reelection_although_it_saw_no_gap(zk, p
         assert await detector.leader() == address
         news = asyncio.create_task(detector.news(address))
         stack.callback(news.cancel)
-        # A failed connection makes the detector read the same node again, which is no election.
+        # Rereading the same node after a failed connection must not count as an election.
         detector.failed(address)
         await until(lambda: not detector._needs_sync and detector._node)
         await asyncio.sleep(0)
