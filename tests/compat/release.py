@@ -15,6 +15,7 @@ RELEASES = {
     "0.2.0": "f4edddfbb3e42ba6f5ad692ab3023cceeca81fe6",
     "0.3.0": "0637d1803fcb99791fed6180157c670c1b84796c",
     "0.4.0": "9e9c728b2002397a7020d81a859174e2034b3135",
+    "0.5.0": "cdea79dadbb7e5630bfe5cf6a443c697be3805a3",
 }
 FIRST, *_, PREVIOUS, LATEST = RELEASES
 ROOT = Path(__file__).parents[2]
