@@ -119,12 +119,11 @@ class AllocationFlags:
             "all frameworks use them"
         ),
     )
-    hold_horizon_s: float = flag(
-        60.0,
-        kind=config.duration_s,
-        check=at_least(0),
+    later_bookings: bool = flag(
+        True,
+        kind=config.boolean,
         group="Allocation",
-        help="0 disables bookings of a later start. Other values have no effect",
+        help="Book a later start for work that does not fit now, so that it cannot starve",
     )
     usage_half_life_s: float = flag(
         0.0,
@@ -301,7 +300,7 @@ def allocator_options(
         revocation_hold_s=flags.revocation_hold_s,
         preempt=flags.priority_preemption,
         seed=flags.allocator_seed,
-        hold_horizon_s=flags.hold_horizon_s,
+        later_bookings=flags.later_bookings,
         fair_share_wait_s=flags.fair_share_wait_s,
         revocation_grace_s=flags.revocation_grace_s,
     )

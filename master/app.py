@@ -41,7 +41,7 @@ from master.rate_limits import RateLimits, parse_rate_limits
 from master.registry.base import Storage
 from master.registry.location import Location
 from master.registry.memory import MemoryStorage
-from master.registry.restoring import SettledStorage
+from master.registry.migrate import MigratedStorage
 from master.registry.sqlite import SqliteStorage
 from master.relay.flags import stream_limit
 from master.relay.service import RelayService
@@ -55,6 +55,7 @@ from mesos_py.base import gc_tuning
 from mesos_py.base.address import Address
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.base.clock import SystemClock
+from mesos_py.base.state_directories import state_directory
 from mesos_py.config import mesos_compat
 from mesos_py.election import Contender, Detector, StandaloneContender
 from mesos_py.election.zookeeper.layout import CAPABILITIES
@@ -450,9 +451,10 @@ class MasterDaemon:
             from master.registry.zookeeper import open_storage
 
             self._zk_storage = open_storage(self._zk, self.flags.zk_session_timeout_s)
-            return SettledStorage(self._zk_storage)
+            directory = self.flags.work_dir or state_directory(f"master-{self.port}")
+            return MigratedStorage(self._zk_storage, directory)
         if self.flags.work_dir is not None:
-            return SettledStorage(SqliteStorage(self.flags.work_dir))
+            return MigratedStorage(SqliteStorage(self.flags.work_dir), self.flags.work_dir)
         return MemoryStorage()
 
     def _current_claim(self) -> bytes:

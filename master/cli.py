@@ -95,6 +95,4 @@ def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:
         warn("--notifications has no effect with --jobs off")
     if flags.notifications is not None and is_world_readable(flags.notifications):
         warn(f"--notifications: every user can read the URLs in {flags.notifications}")
-    if flags.hold_horizon_s not in (0, MasterFlags.hold_horizon_s):
-        warn(f"--hold-horizon {flags.hold_horizon_s:g}s has no effect; only 0 has a meaning")
     return replace(flags, port=mesos_compat.grpc_port(flags, warn))

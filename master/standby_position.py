@@ -23,8 +23,8 @@ from mesos_py.v1.registry_pb2 import Cluster, Position
 log = logs.get("master.identity")
 
 _FIRST_POLL_S: Final = 1.0
-# Polling backs off to this interval, because each poll searches the whole registry if the leader
-# runs an older release.
+# Polling backs off to this interval, because each poll searches the whole registry while the
+# record is missing.
 _MAX_POLL_S: Final = 30.0
 
 

@@ -627,7 +627,7 @@ class AllocatorOptions:
         revocation_hold_s: How long freed resources are held for the beneficiary.
         preempt: Whether a priority-aware allocator revokes from lower-priority frameworks.
         seed: Seed for random choices.
-        hold_horizon_s: 0 disables bookings of a later start. Other values have no effect.
+        later_bookings: Whether to book a later start for work that does not fit now.
         revocation_grace_s: The master's notice period. Tasks whose time limit ends within it are
             not preempted.
         fair_share_wait_s: How long work within its fair share waits before tasks that are not
@@ -650,7 +650,7 @@ class AllocatorOptions:
     revocation_hold_s: float = 30.0
     preempt: bool = False
     seed: int = 0
-    hold_horizon_s: float = 60.0
+    later_bookings: bool = True
     fair_share_wait_s: float = 12 * 3600.0
     revocation_grace_s: float = 5.0
 

@@ -13,6 +13,11 @@ class UnsupportedFormat(InvalidValue):
     """The data has a format version that this release cannot read. Leave the file unchanged."""
 
 
+def backup_name(name: str, version: int) -> str:
+    """Return the name of the copy that a migration to format `version` keeps of a file."""
+    return f"{name}.before-format-{version}"
+
+
 def check_format(source: object, version: object, supported: int = 1) -> int:
     """Return `version`, or raise UnsupportedFormat naming `source` (a path or description)."""
     if type(version) is not int or version < 1:

@@ -230,8 +230,7 @@ class Headroom:
 
     def forget_offers(self) -> None:
         """Count all outstanding offers as declined."""
-        # A `ClusterView` written for an older mesos-py release may lack `offers_to`.
-        if not (self.has_rules and hasattr(self._view, "offers_to")):
+        if not self.has_rules:
             return
         for row in self._roster.rows():
             for offer in self._view.offers_to(row.framework_id):

@@ -16,11 +16,6 @@ from mesos_py.allocation import AgentRow, ClusterView, Tenant, Window
 from mesos_py.resources.gpu_surplus import kept_for_gpus
 
 
-def lending_tasks(view: ClusterView) -> Sequence[Tenant]:
-    # A `ClusterView` written for an older mesos-py release may lack `paused`.
-    return view.paused() if hasattr(view, "paused") else ()
-
-
 def latest_end_s(task: Tenant) -> float:
     """Return when a task reaches its time limit, assuming the longest possible loan."""
     if task.paused_since_s is None:
@@ -47,7 +42,7 @@ class Holds:
     def __init__(self, view: ClusterView) -> None:
         self._view = view
         self.lent: dict[str, int] = {}
-        for task in lending_tasks(view):
+        for task in view.paused():
             add(self.lent, {task.agent_id: task.resources.scalars.get("cpus", 0)})
         # The resource usage of each agent that has advance reservations or maintenance: tasks,
         # offers, and the allocations recorded by `take`.

@@ -75,6 +75,5 @@ def allocated(view: ClusterView, framework_id: str, role: str) -> Quantities:
     Outstanding offers are excluded, because the framework may be unable to use them.
     """
     held = view.held(framework_id, role)
-    # A `ClusterView` written for mesos-py 0.1.0 lacks `offered_to`.
-    offered = view.offered_to(framework_id, role) if hasattr(view, "offered_to") else None
+    offered = view.offered_to(framework_id, role)
     return subtract(held, offered) if offered else held

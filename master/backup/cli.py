@@ -15,6 +15,7 @@ from master.backup import client, file, offline
 from master.backup.accept import accept
 from master.core.state import registry as keys
 from master.registry.restoring import as_new_cluster, with_restoration
+from master.uploads.store import path_of
 from mesos_py.base.human_units import format_size
 from mesos_py.cli import options
 from mesos_py.cli.output import printable
@@ -144,7 +145,7 @@ def restore(
         click.echo("check `mesos-py job status` in two minutes for runs that need your decision")
     if policy_differs:
         click.echo("kept later changes to the security policy; see `mesos-py security status`")
-    _require_all_uploads(source)
+    _require_all_uploads(source, where["work_dir"])
 
 
 def _summary(source: file.Backup) -> dict[str, object]:
@@ -155,7 +156,7 @@ def _summary(source: file.Backup) -> dict[str, object]:
         "release": header.release,
         "cluster_id": header.cluster_id or None,
         "epoch": snapshot.epoch,
-        "registry_format": keys.format_for(snapshot.records),
+        "registry_format": snapshot.format,
         "size": source.size,
         "jobs": snapshot.jobs,
         "uploads": len(header.uploads),
@@ -177,8 +178,14 @@ def _contents(source: file.Backup) -> str:
     return ", ".join(f"{count} {name}{'s' * (count != 1)}" for name, count in counts.items())
 
 
-def _require_all_uploads(source: file.Backup) -> None:
-    if missing := source.header.missing_uploads:
+def _require_all_uploads(source: file.Backup, work_dir: Path | None = None) -> None:
+    """Raise MesosPyError if an upload is neither in the backup nor in `work_dir`."""
+    missing = [
+        each
+        for each in source.header.missing_uploads
+        if work_dir is None or not path_of(work_dir, each.user, each.digest).exists()
+    ]
+    if missing:
         names = shortened(", ".join(f"{each.digest[:12]} of {each.user!r}" for each in missing))
         raise MesosPyError(
             f"the backup is usable, but lacks uploads of which no intact copy was found: {names}"

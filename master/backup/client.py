@@ -12,7 +12,7 @@ import grpc.aio
 
 from master.backup import file
 from master.registry.snapshot import Snapshot
-from mesos_py.errors import NotLeader, Refused, TooLarge, Unavailable, UnsupportedProtocol
+from mesos_py.errors import NotLeader, Refused, TooLarge, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.transport import rpc
 from mesos_py.v1.backup_pb2 import BackupRequest, RestoreRequest, RestoreResponse
@@ -56,8 +56,6 @@ def restore(
         response = send(RestoreRequest(snapshot=packed, force=force, check_only=True))
         if response.done:
             return response
-        if snapshot.starts_new_cluster and not response.supports_new_cluster:
-            raise Refused("the leader is too old for --new-cluster; upgrade it")
         if attempts == _ATTEMPTS:
             raise Refused("the leader cannot store the backup, and restored nothing; see its log")
         put = partial(stub.RestoreUpload, timeout=PATIENCE_S, metadata=metadata)
@@ -98,10 +96,4 @@ def _attempt(client: OperatorClient, work: Callable[[RegistryServiceStub], T]) -
         try:
             return work(RegistryServiceStub(channel))
         except grpc.RpcError as raw:
-            error = rpc.from_rpc_error(cast(grpc.aio.AioRpcError, raw), address)
-            if isinstance(error, UnsupportedProtocol):
-                text = (
-                    f"master {address} is too old for this; upgrade it, or use --work-dir or --zk"
-                )
-                raise UnsupportedProtocol(text) from None
-            raise error from None
+            raise rpc.from_rpc_error(cast(grpc.aio.AioRpcError, raw), address) from None

@@ -31,9 +31,14 @@ class Place(NamedTuple):
     timeout_s: float
 
 
+def read(place: Place) -> Snapshot:
+    """Read the registry without changing it. Raises MesosPyError."""
+    return asyncio.run(_read(place))
+
+
 def backup(place: Place, path: Path) -> file.Backup:
     """Write a backup without changing the registry. Raises MesosPyError or OSError."""
-    snapshot = asyncio.run(_read(place))
+    snapshot = read(place)
     if not snapshot.epoch:
         name = place.zk.servers + place.zk.path if place.zk else str(place.work_dir)
         raise NotFound("registry", name, "no master has stored one there")
@@ -61,7 +66,7 @@ def restore(place: Place, source: file.Backup, snapshot: Snapshot, *, force: boo
             reason = "is required with --zk, because a master must hold the backup's uploads"
             raise InvalidValue("--work-dir", "", reason)
         if not force:
-            restoring.require_replaceable(asyncio.run(_read(place)), snapshot)
+            restoring.require_replaceable(read(place), snapshot)
         # Apply no size limits: the master's flags are unknown here, and a master has accepted these
         # uploads before.
         uploads = store.UploadStore(place.work_dir, UploadFlags(*[sys.maxsize] * 3))
@@ -93,7 +98,7 @@ async def _read(place: Place) -> Snapshot:
             await storage.close()
     elif place.work_dir is not None and (place.work_dir / sqlite.NAME).exists():
         stored = sqlite.peek_all(place.work_dir)
-    return restoring.settled(Snapshot(stored.epoch, stored.records))
+    return restoring.settled(Snapshot.of(stored))
 
 
 async def _write(place: Place, snapshot: Snapshot, force: bool) -> Snapshot:

@@ -179,8 +179,6 @@ class Master:
                 health.on_update(c, agent, call.update_health.problems, now)
             case agent_pb2.Call.UPDATE_DEVICES:
                 devices.on_update(c, agent, call.update_devices.devices, now)
-            case agent_pb2.Call.UPDATE_PAUSE:
-                pass  # An agent of 0.4.0 confirms that it has thawed a task.
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:

@@ -11,7 +11,7 @@ from typing import Final
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, PolicyStatus
-from master.core.state.registry import ACCOUNTS, SECURITY_POLICY
+from master.core.state.registry import SECURITY_POLICY
 from mesos_py.base.clock import Now
 from mesos_py.errors import shortened
 from mesos_py.v1 import agent_pb2
@@ -35,8 +35,7 @@ def store(c: Cluster, revision: sec.Revision, done: Callable[[], None], now: Now
         distribute(c, revision, now)
         done()
 
-    marker = {ACCOUNTS: sec.Revision()} if revision.accounts else {}
-    c.registry.write({SECURITY_POLICY: revision, **marker}, on_durable, now)
+    c.registry.write({SECURITY_POLICY: revision}, on_durable, now)
 
 
 def distribute(c: Cluster, revision: sec.Revision, now: Now) -> None:

@@ -22,20 +22,19 @@ MAX_RECORD_BYTES: Final = 16 * 1024 * 1024
 MAX_KEY_BYTES: Final = 4096
 # Epochs are 64-bit integers on the wire and on disk.
 MAX_EPOCH: Final = 2**62
-# The key of the record that commits a restore; see restoring.py. While this record exists, the
-# registry's format is at least RESTORING_FORMAT. Older releases, which could not finish the
-# restore, then refuse the registry. Deleting the record resets the format to the format of the
-# restored records.
+# The version of the layout and of the records, in every backend and in backups; see migrate.py.
+FORMAT: Final = 9
+# The key of the record that commits a restore; see restoring.py.
 RESTORING: Final = "restoring"
-RESTORING_FORMAT: Final = 6
 
 
 @dataclass(frozen=True, slots=True)
 class Claimed:
-    """The result of claiming the registry: the new epoch and all stored records."""
+    """The result of claiming the registry: the new epoch, all records and their format."""
 
     epoch: int
     records: dict[str, bytes]
+    format: int = FORMAT
 
 
 class Storage(ABC):
@@ -68,6 +67,10 @@ class Storage(ABC):
         Used when peers have seen newer epochs than a wiped registry. Raises Superseded if another
         term has started.
         """
+
+    @abstractmethod
+    async def stamp(self, version: int) -> None:
+        """Set the format that `claim` reports. Raises Superseded if another term has started."""
 
     @abstractmethod
     async def close(self) -> None:

@@ -26,8 +26,8 @@ log = logs.get("master.registry")
 # A file that exists once the master has run with --zk. Only operators read its content.
 MARKER: Final = "registry-in-zookeeper"
 MOVED: Final = f"{sqlite.NAME}.moved"
-# A SQLite registry this old is not migrated if ZooKeeper already has agents. An older release may
-# have switched to ZooKeeper long ago, without writing the MARKER file.
+# A SQLite registry this old is not migrated if ZooKeeper already has agents. The master may have
+# switched to ZooKeeper long ago, and the MARKER file may be missing.
 ABANDONED_S: Final = 7 * 86400.0
 RETRY_S: Final = 1.0
 
@@ -84,7 +84,7 @@ class Location:
         try:
             wal.set_aside_if_foreign(self._file)
             stored = await asyncio.to_thread(sqlite.peek_all, self._work_dir)
-            local = restoring.settled(Snapshot(stored.epoch, stored.records))
+            local = restoring.settled(Snapshot.of(stored))
         except (InvalidValue, OSError) as error:
             return f"it cannot be read ({error})"
         reason = await self._move(local, open_storage) if local.records else ""
@@ -119,7 +119,7 @@ class Location:
                 if not self._claimed and await storage.peek_keys(JOB):
                     return "the registry in ZooKeeper holds jobs"
             stored = await storage.peek_all()
-            remote = restoring.settled(Snapshot(stored.epoch, stored.records))
+            remote = restoring.settled(Snapshot.of(stored))
             if remote.restoration_id == local.restoration_id:
                 return ""
             if data := remote.user_data():

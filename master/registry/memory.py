@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
+from master.registry.base import FORMAT, Claimed, Operation, Storage, check, coalesce, next_epoch
 from mesos_py.errors import InternalError, Superseded
 
 
 @dataclass
 class MemoryState:
-    """The stored epoch and records, which several MemoryStorage instances may share."""
+    """The stored epoch, records and format, which several MemoryStorage instances may share."""
 
     epoch: int = 0
     records: dict[str, bytes] = field(default_factory=dict)
+    format: int = FORMAT
 
 
 class MemoryStorage(Storage):
@@ -24,7 +25,7 @@ class MemoryStorage(Storage):
 
     async def claim(self, at_least: int = 0) -> Claimed:
         self._epoch = self._state.epoch = next_epoch(self._state.epoch, at_least)
-        return Claimed(self._epoch, dict(self._state.records))
+        return Claimed(self._epoch, dict(self._state.records), self._state.format)
 
     async def write(self, operations: Sequence[Operation]) -> None:
         self._fence()
@@ -39,6 +40,10 @@ class MemoryStorage(Storage):
         self._fence()
         self._epoch = self._state.epoch = next_epoch(self._state.epoch, at_least)
         return self._epoch
+
+    async def stamp(self, version: int) -> None:
+        self._fence()
+        self._state.format = version
 
     async def close(self) -> None:
         pass

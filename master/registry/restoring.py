@@ -2,7 +2,8 @@
 
 The snapshot is first staged in the records `restoring/N`. Writing the record `restoring` then
 commits the restore. The next process that claims the registry finishes a committed restore, or
-discards an uncommitted restore, before it uses any record.
+discards an uncommitted restore, before it uses any record. The registry takes the format of
+the snapshot.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import asyncio
 import time
 import uuid
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from master.core.state.registry import AGENT, CLUSTER, MAINTENANCE, RESTORATION, SECURITY_POLICY
@@ -33,20 +35,20 @@ def with_restoration(snapshot: Snapshot, backup_time_ns: int, *, resume_runs: bo
     record = Restoration(id=str(uuid.uuid4()), resume_runs=resume_runs)
     record.backup_time.nanoseconds = backup_time_ns
     record.restore_time.nanoseconds = time.time_ns()
-    return Snapshot(snapshot.epoch, {**snapshot.records, RESTORATION: record.SerializeToString()})
+    return replace(snapshot, records={**snapshot.records, RESTORATION: record.SerializeToString()})
 
 
 def as_new_cluster(backup: Snapshot) -> Snapshot:
     """Give the result of `with_restoration` a new cluster ID and no agents. Raises Conflict."""
     if not backup.cluster_id:
-        raise Conflict("--new-cluster needs a backup with a cluster ID, which 0.3.0 did not store")
+        raise Conflict("--new-cluster needs a backup with a cluster ID, and this one has none")
     restoration = Restoration.FromString(backup.records[RESTORATION])
     restoration.new_cluster = True
     cluster = Cluster(id=drill_id(backup.cluster_id, restoration.id[:8]))
     cluster.created.CopyFrom(restoration.restore_time)
     records = {k: v for k, v in backup.records.items() if not k.startswith((AGENT, MAINTENANCE))}
     records |= {CLUSTER: cluster.SerializeToString(), RESTORATION: restoration.SerializeToString()}
-    return Snapshot(backup.epoch, records)
+    return replace(backup, records=records)
 
 
 def is_newer(current: Snapshot, backup: Snapshot) -> bool:
@@ -85,14 +87,14 @@ def settled(stored: Snapshot) -> Snapshot:
     The staged records of an uncommitted restore are left out.
     """
     if RESTORING not in stored.records:
-        return Snapshot(stored.epoch, _without_staging(stored.records))
+        return replace(stored, records=_without_staging(stored.records))
     packed = b"".join(stored.records[_PART + name] for name in sorted(stored.names(_PART)))
     backup = Snapshot.unpack(packed, "the unfinished restore")
     records = _without_staging(backup.records)
     policies = (each.get(SECURITY_POLICY, b"") for each in (stored.records, records))
     if policy := policy_after_restore(*policies):
         records[SECURITY_POLICY] = policy
-    return Snapshot(max(stored.epoch, backup.epoch + 1), records)
+    return Snapshot(max(stored.epoch, backup.epoch + 1), records, backup.format)
 
 
 def _without_staging(records: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -113,24 +115,30 @@ class SettledStorage(Storage):
         staged = sorted(key for key in old if key.startswith(RESTORING))
         if not staged:
             return claimed
-        goal = await asyncio.to_thread(settled, Snapshot(epoch, old))
+        goal = await asyncio.to_thread(settled, Snapshot.of(claimed))
         if goal.epoch > epoch:
             epoch = await self.raise_epoch(goal.epoch - 1)
+        if goal.format != claimed.format:
+            # Stamp first, so that a master that cannot read the new records is locked out by then.
+            await self.stamp(goal.format)
         new = goal.records
         keys = sorted({*old, *new}.difference(staged))
         await self.write([{key: new.get(key)} for key in keys if new.get(key) != old.get(key)])
         await self.write([{key: None} for key in staged])
-        if RESTORING in old:
-            log.info("registry restored", records=len(new), jobs=goal.jobs)
-        else:
+        if RESTORING not in old:
             log.warning("discarded an interrupted restore; the registry is unchanged")
-        return Claimed(epoch, dict(new))
+        elif new.get(RESTORATION) != old.get(RESTORATION):
+            log.info("registry restored", records=len(new), jobs=goal.jobs)
+        return Claimed(epoch, dict(new), goal.format)
 
     async def write(self, operations: Sequence[Operation]) -> None:
         await self._backend.write(operations)
 
     async def raise_epoch(self, at_least: int) -> int:
         return await self._backend.raise_epoch(at_least)
+
+    async def stamp(self, version: int) -> None:
+        await self._backend.stamp(version)
 
     async def close(self) -> None:
         await self._backend.close()
@@ -150,4 +158,4 @@ async def restore(backend: Storage, backup: Snapshot, *, force: bool) -> Snapsho
             require_replaceable(before, backup)
         await storage.write(staging(await asyncio.to_thread(backup.pack)))
         claimed = await storage.claim()
-    return Snapshot(claimed.epoch, claimed.records)
+    return Snapshot.of(claimed)

@@ -10,8 +10,7 @@ import zstandard
 from google.protobuf.message import DecodeError
 
 from master.core.state import registry as keys
-from master.registry.base import MAX_EPOCH, check
-from master.registry.sqlite import FORMAT
+from master.registry.base import FORMAT, MAX_EPOCH, Claimed, check
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import check_format
 from mesos_py.v1 import backup_pb2, registry_pb2
@@ -30,10 +29,15 @@ _SETTINGS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The epoch and the records of a registry at one moment."""
+    """The epoch, the records and the format of a registry at one moment."""
 
     epoch: int
     records: Mapping[str, bytes]
+    format: int = FORMAT
+
+    @classmethod
+    def of(cls, stored: Claimed) -> Snapshot:
+        return cls(stored.epoch, stored.records, stored.format)
 
     @classmethod
     def unpack(cls, data: bytes, source: str) -> Snapshot:
@@ -52,11 +56,11 @@ class Snapshot:
         for key, value in records.items():
             if len(value) > keys.MAX_RECORD_BYTES:
                 raise keys.too_large(key, len(value), keys.MAX_RECORD_BYTES)
-        return cls(message.epoch, records)
+        return cls(message.epoch, records, message.format)
 
     def pack(self) -> bytes:
         """Encode and compress the snapshot."""
-        message = backup_pb2.Snapshot(format=keys.format_for(self.records), epoch=self.epoch)
+        message = backup_pb2.Snapshot(format=self.format, epoch=self.epoch)
         for key, value in sorted(self.records.items()):
             message.records.add(key=key, value=value)
         return zstandard.ZstdCompressor(write_checksum=True).compress(message.SerializeToString())

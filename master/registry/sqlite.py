@@ -15,11 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from master.core.state.registry import format_for
 from master.registry import wal
 from master.registry.base import (
-    RESTORING,
-    RESTORING_FORMAT,
+    FORMAT,
     Claimed,
     Operation,
     Storage,
@@ -34,8 +32,6 @@ from mesos_py.telemetry import logs
 log = logs.get("master.registry")
 
 NAME: Final = "registry.sqlite"
-# Schema version. Adding fields to records does not require a new one.
-FORMAT: Final = 8
 # "mprg"; distinguishes a registry from other SQLite files.
 _APPLICATION_ID: Final = 0x6D707267
 # Busy timeout. Normally only a backup locks the file.
@@ -80,6 +76,10 @@ class SqliteStorage(Storage):
     async def raise_epoch(self, at_least: int) -> int:
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._thread, self._file.raise_epoch, at_least)
+
+    async def stamp(self, version: int) -> None:
+        loop = asyncio.get_running_loop()
+        await loop.run_in_executor(self._thread, self._file.stamp, version)
 
     async def close(self) -> None:
         loop = asyncio.get_running_loop()
@@ -145,7 +145,8 @@ class _Reader:
         return row[0]
 
     def contents(self) -> Claimed:
-        found = Claimed(self.epoch(), {})
+        (version,) = self._db.execute("PRAGMA user_version").fetchone()
+        found = Claimed(self.epoch(), {}, version)
         for key, crc, data in self._db.execute("SELECT key, crc, data FROM records"):
             if not isinstance(data, bytes) or zlib.crc32(data) != crc:
                 raise _invalid(self._path, f"is damaged at record {shown(key)}; {_RECOVERY_HINT}")
@@ -199,7 +200,7 @@ class _File:
                 for statement in _SCHEMA:
                     db.execute(statement)
                 db.execute(f"PRAGMA application_id = {_APPLICATION_ID}")
-                db.execute("PRAGMA user_version = 1")
+                db.execute(f"PRAGMA user_version = {FORMAT}")
         (found,) = db.execute("PRAGMA integrity_check(1)").fetchone()
         if found != "ok":
             raise _invalid(self.path, f"is damaged: {found}; {_RECOVERY_HINT}")
@@ -215,24 +216,17 @@ class _File:
         with self._translate_errors(), self._transaction():
             epoch = next_epoch(self._reader.epoch(), at_least)
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
-            records = self._reader.contents().records
+            claimed = self._reader.contents()
         self._epoch = epoch
-        return Claimed(epoch, records)
+        return claimed
 
     def write(self, operations: Sequence[Operation]) -> None:
         with self._translate_errors(), self._fenced():
-            changes = coalesce(operations)
-            needed = max(format_for(changes), RESTORING_FORMAT if RESTORING in changes else 1)
-            if needed > 1 and needed > self._db.execute("PRAGMA user_version").fetchone()[0]:
-                self._db.execute(f"PRAGMA user_version = {needed}")
-            for key, value in changes.items():
+            for key, value in coalesce(operations).items():
                 if value is None:
                     self._db.execute(_REMOVE, (key,))
                 else:
                     self._db.execute(_PUT, (key, zlib.crc32(value), value))
-            if changes.get(RESTORING, b"") is None:
-                needed = format_for(key for (key,) in self._db.execute("SELECT key FROM records"))
-                self._db.execute(f"PRAGMA user_version = {needed}")
         self._restart_wal_if_due()
 
     def raise_epoch(self, at_least: int) -> int:
@@ -241,6 +235,10 @@ class _File:
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
         self._epoch = epoch
         return epoch
+
+    def stamp(self, version: int) -> None:
+        with self._translate_errors(), self._fenced():
+            self._db.execute(f"PRAGMA user_version = {version:d}")
 
     def close(self) -> None:
         self._db.close()

@@ -6,7 +6,7 @@ each WAL writes a new stamp next to the previous stamp. If a database file has n
 WAL was written for another file.
 
 This module searches the raw files for stamps, because opening the database would replay the WAL.
-Older releases write no stamps, and a WAL without stamps is trusted.
+A WAL without stamps is trusted.
 """
 
 from __future__ import annotations

@@ -24,11 +24,10 @@ from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from master.core.state.registry import JOBS, SECURITY_POLICY, format_for
+from master.core.state.registry import SECURITY_POLICY
 from master.registry import buckets
 from master.registry.base import (
-    RESTORING,
-    RESTORING_FORMAT,
+    FORMAT,
     Claimed,
     Operation,
     Storage,
@@ -55,8 +54,6 @@ from mesos_py.v1.registry_pb2 import Head
 
 log = logs.get("master.registry")
 
-# Layout version. Adding fields to records does not require a new one.
-FORMAT: Final = 8
 # The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
@@ -109,7 +106,7 @@ class ZooKeeperStorage(Storage):
             raise Superseded(head.epoch, now.epoch)
         self._buckets = await self._decode(head, nodes)
         self._head, self._version, self.own_claim = head, version, head.claim
-        return Claimed(head.epoch, self._buckets.records())
+        return Claimed(head.epoch, self._buckets.records(), head.format)
 
     async def _decode(self, head: Head, nodes: Sequence[tuple[str, bytes]]) -> Buckets:
         if len(nodes) != head.buckets:
@@ -122,25 +119,16 @@ class ZooKeeperStorage(Storage):
             raise self._invalid(error.reason, f"{self._records_path}/{error.value}") from None
 
     async def write(self, operations: Sequence[Operation]) -> None:
-        stored_format = self._require_head().format
+        self._require_head()
         check(operations)
         keys = {key for each in operations for key in each}
-        needed = max(format_for(keys), stored_format)
         has_policy = SECURITY_POLICY in self._buckets or SECURITY_POLICY in keys
         done = 0
         while done < len(operations):
             # Commit even an empty plan, to confirm that this master still leads.
             count, plan = await asyncio.to_thread(self._buckets.next_plan, operations[done:])
-            for each in operations[done : done + count]:
-                if each.get(RESTORING, b"") is None:
-                    needed = format_for([*self._buckets.records(), *keys])
-                elif RESTORING in each:
-                    needed = max(needed, RESTORING_FORMAT)
             await self._commit(
-                self._steps(plan),
-                buckets=self._buckets.after(plan),
-                new_format=needed,
-                has_policy=has_policy,
+                self._steps(plan), buckets=self._buckets.after(plan), has_policy=has_policy
             )
             self._buckets.adopt(plan)
             done += count
@@ -149,6 +137,9 @@ class ZooKeeperStorage(Storage):
         epoch = next_epoch(self._require_head().epoch, at_least)
         await self._commit([], epoch=epoch)
         return epoch
+
+    async def stamp(self, version: int) -> None:
+        await self._commit([], new_format=version)
 
     async def peek(self, key: str) -> bytes | None:
         """Read a record without claiming the registry, as a standby does.
@@ -162,9 +153,7 @@ class ZooKeeperStorage(Storage):
             except NotFound:
                 return None
             last, name = self._peeked
-            if head == last or head.format < format_for([key]):
-                return None
-            if key == SECURITY_POLICY and head.lacks_policy:
+            if head == last or (key == SECURITY_POLICY and head.lacks_policy):
                 return None
             value = None
             if name:
@@ -217,7 +206,8 @@ class ZooKeeperStorage(Storage):
             except NotFound:
                 return Claimed(0, {})
             if before == after:
-                return Claimed(after.epoch, (await self._decode(after, nodes)).records())
+                records = (await self._decode(after, nodes)).records()
+                return Claimed(after.epoch, records, after.format)
         raise Unavailable(f"registry {self._path}: a leader keeps changing it", path=self._path)
 
     async def close(self) -> None:
@@ -266,7 +256,7 @@ class ZooKeeperStorage(Storage):
     async def _create_empty(self) -> None:
         """Create the nodes of an empty registry, keeping any that exist."""
         await self._with_retries(lambda: self._tree.make(self._records_path))
-        head = Create(self._head_path, Head(format=1).SerializeToString())
+        head = Create(self._head_path, Head(format=FORMAT).SerializeToString())
         try:
             await self._with_retries(lambda: self._tree.commit([head]))
         except Conflict:
@@ -310,7 +300,7 @@ class ZooKeeperStorage(Storage):
         head.transaction += 1
         head.format = new_format or before.format
         if has_policy is not None:
-            head.lacks_policy = not has_policy and head.format >= format_for([JOBS])
+            head.lacks_policy = not has_policy
         head.epoch = before.epoch if epoch is None else epoch
         head.buckets = before.buckets if buckets is None else buckets
         put = Put(self._head_path, head.SerializeToString(), self._version)

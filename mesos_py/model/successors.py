@@ -21,8 +21,6 @@ from mesos_py.model import templates
 from mesos_py.v1.types_pb2 import TaskInfo
 
 EXECUTOR_ID: Final = "mesos-py.successors"
-# The entry in `AgentInfo.task_features` of an agent that handles these messages.
-FEATURE: Final = "successors"
 
 
 class Prepare(NamedTuple):

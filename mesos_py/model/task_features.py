@@ -1,12 +1,13 @@
-"""Optional `TaskInfo` features. Agents advertise support, because older agents ignore them."""
+"""The `TaskInfo` features that every agent must support, and the check at its registration."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
+from mesos_py.version import OLDEST_PEER, is_too_old
 
 # What the agents of this release advertise in `AgentInfo.task_features`.
 TASK_FEATURES: Final = (
@@ -23,31 +24,24 @@ TASK_FEATURES: Final = (
     "health.restart_after",
     "sidecars.before",
 )
+# The features that the agent provides around a command, but not inside an executor.
+_OF_COMMAND_TASKS: Final = ("setup", "sidecars", "templates", "terminal", "venv", "outputs")
 
 
-def features_of(task: TaskInfo) -> list[str]:
-    """Return the names of the features that a task uses."""
-    used = [field.name for field, _ in task.ListFields() if field.name in TASK_FEATURES]
-    stop = task.kill_policy.stop
-    return (
-        used
-        + ["preemption_signal"] * bool(stop.preemption_signal)
-        + ["kill_mode"] * bool(stop.mode)
-        + ["health.host"] * bool(task.health_check.host_header)
-        + ["sidecars.before"] * any(each.before for each in task.sidecars)
-    )
-
-
-def missing_feature(agent: AgentInfo, features: Iterable[str]) -> str:
-    """Return the first of the features that an agent lacks, or ""."""
-    return next((each for each in features if each not in agent.task_features), "")
-
-
-def remedy_for(feature: str) -> str:
-    """Say how an agent gets a feature that it lacks."""
-    # The process that sends stop signals outlives an upgrade for as long as it has tasks.
-    restart = ", and restart it while it has no tasks" if feature == "kill_mode" else ""
-    return f"upgrade the agent{restart}"
+def why_too_old(version: str, agent: AgentInfo) -> str:
+    """Return why a master refuses an agent as too old, with the upgrade step, or else ""."""
+    if is_too_old(version):
+        return (
+            f"the agent runs release {version}, but needs {OLDEST_PEER} or later; its tasks are "
+            "left running; upgrade it when they have ended, as in docs/operations/upgrade.md"
+        )
+    # The warden sends the stop signals. It outlives an upgrade for as long as it has tasks.
+    if agent.task_features and "kill_mode" not in agent.task_features:
+        return (
+            f"the agent's warden is older than release {OLDEST_PEER}; its tasks are left running; "
+            "restart the agent when they have ended, as in docs/operations/upgrade.md"
+        )
+    return ""
 
 
 def require_support(agents: Sequence[AgentInfo], option: str, feature: str) -> None:
@@ -56,13 +50,16 @@ def require_support(agents: Sequence[AgentInfo], option: str, feature: str) -> N
         raise Refused(f"the agents are too old for {option}; upgrade the cluster")
 
 
-def check_features(task: TaskInfo, agent: AgentInfo) -> None:
-    """Raise InvalidValue if the agent or an executor would ignore one of a task's fields."""
-    if not (features := features_of(task)):
+def check_features(task: TaskInfo) -> None:
+    """Raise InvalidValue if the task has an executor, which would ignore one of its fields."""
+    if not task.HasField("executor"):
         return
-    if task.HasField("executor"):
-        reason = f"cannot run a task with {features[0]}, which needs a command task"
+    stop = task.kill_policy.stop
+    used = {field.name: field.name in _OF_COMMAND_TASKS for field, _ in task.ListFields()} | {
+        "preemption_signal": bool(stop.preemption_signal),
+        "kill_mode": bool(stop.mode),
+        "health.host": bool(task.health_check.host_header),
+    }
+    if feature := next((name for name, is_used in used.items() if is_used), ""):
+        reason = f"cannot run a task with {feature}, which needs a command task"
         raise InvalidValue("executor", task.executor.executor_id.value, reason)
-    if missing := missing_feature(agent, features):
-        reason = f"has no support for {missing}; {remedy_for(missing)}"
-        raise InvalidValue("agent_id", task.agent_id.value, reason)

@@ -98,7 +98,7 @@ class Snapshot(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
     format: _builtins.int
-    """The lowest registry format that holds the records."""
+    """The registry format of the records."""
     epoch: _builtins.int
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_registry_pb2.Record]: ...
@@ -195,7 +195,7 @@ class RestoreResponse(_message.Message):
     policy_differs: _builtins.bool
     """With `done`: the security policy in force differs from the snapshot's."""
     supports_new_cluster: _builtins.bool
-    """Without `done`: the leader acts on `Restoration.new_cluster`. Release 0.4.0 would run the jobs."""
+    """Without `done`: the leader acts on `Restoration.new_cluster`. Clients may require it."""
     def __init__(
         self,
         *,

@@ -352,15 +352,13 @@ class Usage(_message.Message):
         """1 GB is 1,024 MB."""
         gpu_hours: _builtins.float
         preempted_tasks: _builtins.int
-        """The part of the above that is due to preempted tasks, except services. Masters of 0.3.0 do
-        not set these fields.
-        """
+        """The part of the above that is due to preempted tasks, except services."""
         lost_cpu_hours: _builtins.float
         lost_mem_gb_hours: _builtins.float
         lost_gpu_hours: _builtins.float
         paused_hours: _builtins.float
         """The time that tasks lent their CPUs, and their CPU hours meanwhile. `cpu_hours` excludes the
-        latter. Masters of 0.3.0 do not set these fields.
+        latter.
         """
         paused_cpu_hours: _builtins.float
         measured_gpu_hours: _builtins.float

@@ -491,9 +491,7 @@ class Call(_message.Message):
 
     @_typing.final
     class GetTasks(_message.Message):
-        """Filter for GET_TASKS. An empty filter matches all tasks.
-        Masters before 0.4.0 apply only `framework_id` and `task_id`.
-        """
+        """Filter for GET_TASKS. An empty filter matches all tasks."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -531,7 +529,7 @@ class Call(_message.Message):
 
     @_typing.final
     class AgentFilter(_message.Message):
-        """Filter for GET_AGENTS. An empty filter matches all agents. Masters before 0.4.0 ignore it."""
+        """Filter for GET_AGENTS. An empty filter matches all agents."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -1237,7 +1235,7 @@ class Response(_message.Message):
             other tasks use them, so the allocated CPUs can exceed the total.
             """
             service_instances: _builtins.int
-            """How many of `running_tasks` are instances of services. Unset before 0.4.0."""
+            """How many of `running_tasks` are instances of services."""
             evacuating: _builtins.bool
             """Whether a drain is waiting for those instances to move, and has killed nothing yet."""
             @_builtins.property
@@ -1260,7 +1258,7 @@ class Response(_message.Message):
             def unreachable_time(self) -> _types_pb2.TimeInfo: ...
             @_builtins.property
             def security_policy(self) -> _security_pb2.Status:
-                """The policy that the agent last reported. Unset if it is older than this feature."""
+                """The policy that the agent last reported."""
 
             @_builtins.property
             def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]:
@@ -1760,9 +1758,7 @@ class Response(_message.Message):
             @_builtins.property
             def standings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Response.Explain.Standing]: ...
             @_builtins.property
-            def decisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Response.Explain.Decision]:
-                """Unset before 0.5.0."""
-
+            def decisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Response.Explain.Decision]: ...
             def __init__(
                 self,
                 *,

@@ -74,9 +74,7 @@ Global___Agent: _TypeAlias = Agent  # noqa: Y015
 
 @_typing.final
 class Owner(_message.Message):
-    """Record `owner/ID`: the principal that may use a framework ID. The empty record `owners` is
-    written with the first owner of a framework or agent, and raises the format to 2.
-    """
+    """Record `owner/ID`: the principal that may use a framework ID."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -86,7 +84,7 @@ class Owner(_message.Message):
     ENDED_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
     user: _builtins.str
-    """FrameworkInfo.user of the first subscription. Unset in records of 0.2.0."""
+    """FrameworkInfo.user of the first subscription. If it is unset, the next subscription sets it."""
     @_builtins.property
     def since(self) -> _types_pb2.TimeInfo:
         """When the ID was first used, to expire the records of frameworks that never return."""
@@ -115,9 +113,7 @@ Global___Owner: _TypeAlias = Owner  # noqa: Y015
 
 @_typing.final
 class PastUsage(_message.Message):
-    """Record `past-usage`: the means of `--usage-half-life`. Older masters ignore it, so it does not
-    raise the format.
-    """
+    """Record `past-usage`: the means of `--usage-half-life`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -191,8 +187,8 @@ Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
 
 @_typing.final
 class Cluster(_message.Message):
-    """Record `cluster`: the identity of the cluster, which a backup and a restore preserve. Older
-    masters ignore it, so it does not raise the format. See master/core/agents/identity.py.
+    """Record `cluster`: the identity of the cluster, which a backup and a restore preserve.
+    See master/core/agents/identity.py.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -423,7 +419,7 @@ class Head(_message.Message):
     BUCKETS_FIELD_NUMBER: _builtins.int
     LACKS_POLICY_FIELD_NUMBER: _builtins.int
     format: _builtins.int
-    """Version of the node layout. Adding record fields does not change it."""
+    """The format of the registry."""
     epoch: _builtins.int
     claim: _builtins.bytes
     """Random token of the claim that started this leader term."""
@@ -432,7 +428,7 @@ class Head(_message.Message):
     buckets: _builtins.int
     """Number of buckets."""
     lacks_policy: _builtins.bool
-    """From format 5: there is no security policy, so standbys need not search the buckets for it."""
+    """There is no security policy, so standbys need not search the buckets for it."""
     def __init__(
         self,
         *,

@@ -410,7 +410,7 @@ class Call(_message.Message):
         protocol_version: _builtins.int
         """Highest protocol version that the client supports. Default: 1."""
         client: _builtins.str
-        """Client name for logs and error messages, such as "mesos-py 0.1.0"."""
+        """Client name for logs and error messages, such as "mesos-py VERSION"."""
         instance: _builtins.str
         """Orders the streams of one process, so that a delayed SUBSCRIBE is ignored rather than
         treated as a failover. `instance` is a random process ID and `attempt` increases with

@@ -1550,12 +1550,10 @@ class AgentInfo(_message.Message):
     @_builtins.property
     def domain(self) -> Global___DomainInfo: ...
     @_builtins.property
-    def image_runtimes(self) -> Global___AgentInfo.ImageRuntimes:
-        """Unset for an agent of release 0.3.0 or earlier, which may or may not run images."""
-
+    def image_runtimes(self) -> Global___AgentInfo.ImageRuntimes: ...
     @_builtins.property
     def task_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The newer fields of TaskInfo that the agent supports: "setup", "sidecars" and "templates"."""
+        """The features of TaskInfo that the agent supports; see mesos_py/model/task_features.py."""
 
     def __init__(
         self,
@@ -2731,7 +2729,7 @@ class TaskTemplates(_message.Message):
     "@addresses" has the stable addresses of the jobs, such as ["248.1.2.3", {"http": 10000}].
     """
     uses_addresses: _builtins.bool
-    """Set by the agent if the task started with stable addresses. Older tasks go on without them,
+    """Set by the agent if the task started with stable addresses. Other tasks go on without them,
     because a changed output would restart these tasks.
     """
     @_builtins.property

@@ -178,9 +178,6 @@ class Survey:
     def _held_without_offers(self) -> dict[Pair, Quantities]:
         book, view = self.book, self._policy.view
         found: dict[Pair, Quantities] = dict(book.held_by)
-        # A `ClusterView` written for an older mesos-py release may lack `offers_to`.
-        if not hasattr(view, "offers_to"):
-            return found
         for framework_id in {framework_id for framework_id, _ in found}:
             for offer in view.offers_to(framework_id):
                 pair = framework_id, offer.role

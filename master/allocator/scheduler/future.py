@@ -84,7 +84,7 @@ class Booker:
         for agents, booking in self._by_agents:
             if agents & mask:
                 verdict.ahead, mask = verdict.ahead or booking, mask & ~agents
-        is_allowed = policy.options.hold_horizon_s and self._searches < _MAX_SEARCHES
+        is_allowed = policy.options.later_bookings and self._searches < _MAX_SEARCHES
         is_collecting = wait.keeps_booking and not wait.is_small
         if mask | self._small_agents == self._small_agents and not is_collecting:
             # Behind a small task, only a larger task books, and only if it is next for its user.
@@ -328,7 +328,7 @@ def _releases(
             if task.until_s < math.inf:
                 yield _Release(task.until_s, False, task, site)
             elif task.since_s >= gave_up_s:
-                # An agent of an older release may not have reported the task's start time.
+                # The task's start time may be unknown.
                 age_s = now_s - task.since_s if task.since_s > -math.inf else 0.0
                 yield _Release(now_s + max(age_s, least_s), True, task, site)
         for unit in model.units.killed_on(agent_id):

@@ -126,8 +126,7 @@ class Model:
             reserved = free - free.unreserved if free.has_reserved else EMPTY
             agent, pool = self._agents[agent_id], self.policy.pool_of(agent_id)
             site = Site(agent, pool, offers, free, dict(free.unreserved.scalars), reserved)
-            # A `ClusterView` written for an older mesos-py release may lack `overdrawn`.
-            site.overdrawn = view.overdrawn(agent_id) if hasattr(view, "overdrawn") else 0
+            site.overdrawn = view.overdrawn(agent_id)
             site.borrowed = site.overdrawn
             site.has_holds = bool(agent.windows) or "gpus" in agent.total.plain.scalars
             self._sites[agent_id] = site

@@ -171,9 +171,7 @@ class Units:
         found = self._killed.get(agent_id)
         if found is None:
             found = self._killed[agent_id] = []
-            # A `ClusterView` written for an older mesos-py release may lack `leaving`.
-            leaving = getattr(self._view, "leaving", None)
-            for task in self._read(leaving, agent_id) if leaving else ():
+            for task in self._read(self._view.leaving, agent_id):
                 key = task.framework_id, task.task_id
                 self.killed_s[key] = self._killed_before_s.get(key, self._now_s)
                 if self._now_s < self.killed_s[key] + _EXIT_S and not task.short:

@@ -281,8 +281,7 @@ def _named(contender: Contender, view: ClusterView) -> Mapping[str, int]:
     If the framework lists its earlier tasks separately, only the tasks launched since then count.
     """
     names = {need.name for need in contender.needs}
-    # A `ClusterView` written for an older mesos-py release may lack `tenants_of`.
-    if len(names) < 2 or RUNNING in names or not hasattr(view, "tenants_of"):
+    if len(names) < 2 or RUNNING in names:
         return contender.launched
     tasks = (t for t in view.tenants_of(contender.framework_id) if t.role == contender.role)
     return Counter(t.unit.need for t in tasks if t.unit.need) | Counter(contender.launched)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import NamedTuple
 
@@ -73,19 +72,11 @@ class LogRelay:
             task_id=task.task_id.value,
             launched_time=task.launched_time,
         )
-        # An agent on an older mesos-py release ignores `details_of`. The infinite `since` keeps
-        # such an agent from returning its task history instead.
-        query = history_pb2.AgentQuery(details_of=launch, since=math.inf)
+        query = history_pb2.AgentQuery(details_of=launch)
         channel = self._channels.channel_for(agent)
         stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
         with _agent_errors(agent):
-            try:
-                page = await stub.ReadHistory(query, metadata=metadata_for(agent))
-            except grpc.aio.AioRpcError as error:
-                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    raise
-                reason = f"its agent ({agent.version}) needs an upgrade"
-                raise NotFound("task", launch.task_id, reason) from None
+            page = await stub.ReadHistory(query, metadata=metadata_for(agent))
         if not page.HasField("details"):
             raise NotFound("task", launch.task_id, "its agent has no record of it")
         return page.details

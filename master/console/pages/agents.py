@@ -11,7 +11,6 @@ from master.console import revisions, wording
 from master.console.cache import Pacer
 from master.console.pages.names import amounts
 from master.console.paging import SMALL_LIST, Json, Listing, Query
-from master.core.agents.draining import why_undrainable
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
 from master.core.tasks.services import service_instances
@@ -21,7 +20,6 @@ from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
-from mesos_py.security.authorization.actions import Action
 
 STATES: Final = (
     "active",
@@ -190,11 +188,9 @@ async def agent(query: Query) -> Json:
     state = c.plans.allocator.state if c.plans.allocator is not None else None
     book = state.book_of(agent_id) if state is not None else None
     host = found.host
-    undrainable = why_undrainable(c, agent_id)
     return _row(c, found) | {
         "address": f"{found.info.hostname}:{found.info.port}",
         "revision": revisions.of_agent(found.deactivated, found.drain),
-        "why_undrainable": undrainable if query.view.caller.may(Action.DRAIN_AGENTS) else "",
         "version": found.version,
         "attributes": {**host.texts, **{name: f"{v:g}" for name, v in host.numbers.items()}},
         "domain": "/".join(filter(None, (host.region, host.zone))),
@@ -202,7 +198,7 @@ async def agent(query: Query) -> Json:
             Resources.from_proto("resources", message.total_resources)
         ),
         "devices": _devices(query, found) if found.devices else [],
-        "can_hold_devices": found.can_hold_devices and found.connected,
+        "can_hold_devices": found.connected,
         "offered": amounts(c.ledger.offered(agent_id).plain.scalars),
         "group": book.group.name if book is not None else "",
     }

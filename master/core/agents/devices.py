@@ -12,7 +12,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
 from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused
+from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_devices import MEASURED
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
@@ -75,8 +75,6 @@ def send_hold(c: Cluster, hold: pb.DeviceHold, *, is_held: bool) -> Agent:
         raise InvalidValue("reason", hold.reason, rule)
     if not agent.connected:
         raise Conflict(f"agent {agent.host.hostname} is not connected")
-    if not agent.can_hold_devices:
-        raise Refused(f"agent {agent.host.hostname} cannot withhold one device; upgrade it")
     if all(each.name != hold.device for each in agent.devices):
         raise NotFound("device", hold.device)
     kind = Event.DEACTIVATE_DEVICE if is_held else Event.REACTIVATE_DEVICE

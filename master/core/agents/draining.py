@@ -22,7 +22,6 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
-_CAPABLE = pb.AgentInfo.Capability.AGENT_DRAINING
 MAX_DEADLINE_S: Final = 365 * 86400.0
 
 
@@ -66,8 +65,6 @@ def drain(
     info = require_record(c, agent_id).info
     if deadline_s is None and c.latest_machines.of(info) is not None:
         raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
-    if reason := why_undrainable(c, agent_id):
-        raise Conflict(f"agent {agent_id}: {reason}")
 
     def mutate(record: reg.Agent) -> None:
         record.deactivated = True
@@ -79,14 +76,6 @@ def drain(
     _persist_and_apply(
         c, agent_id, mutate, "the agent is being drained by an operator", on_durable, now
     )
-
-
-def why_undrainable(c: Cluster, agent_id: str) -> str:
-    """Return why `drain` would refuse the agent even with a deadline, or ""."""
-    agent = c.agents.get(agent_id)
-    if agent is not None and agent.connected and _CAPABLE not in agent.capabilities:
-        return f"its version ({agent.version}) cannot be drained"
-    return ""
 
 
 def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:

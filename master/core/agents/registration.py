@@ -33,7 +33,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder, require_fit
 from master.core.state.machines import MachineDown
 from master.core.state.records import Admission, Agent, ExpectedAgent, StreamAttempt
-from master.core.state.registry import MAX_RECORD_BYTES, OWNERS, too_large
+from master.core.state.registry import MAX_RECORD_BYTES, too_large
 from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
@@ -47,6 +47,7 @@ from mesos_py.errors import (
     UnsupportedProtocol,
     shortened,
 )
+from mesos_py.model.task_features import why_too_old
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import with_reserved
@@ -80,7 +81,8 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
         return
     try:
         owner = _authorize(c, c.caller(link), call.agent_info.id.value)
-    except Forbidden as error:
+        _require_recent(c, call, now)
+    except (Forbidden, Unavailable) as error:
         _refuse(c, link, call, error)
         return
     if call.epoch > c.epoch + MAX_EPOCHS_AHEAD:
@@ -148,6 +150,16 @@ def _authorize(c: Cluster, caller: Caller, agent_id: str) -> str:
     if record is not None and record.owner not in ("", caller.principal):
         raise caller.denied(Action.REGISTER_AGENTS, agent_id, "another principal owns this ID")
     return caller.principal or ""
+
+
+def _require_recent(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None:
+    """Raise Unavailable if the agent is too old. That error makes it keep its tasks and retry."""
+    if problem := why_too_old(call.version, call.agent_info):
+        # The agent is alive, so restart its timeout. If it were marked unreachable, frameworks
+        # would replace tasks that are still running.
+        if expected := c.expected.get(call.agent_info.id.value):
+            recovery.expect(c, expected.agent_id, expected.info, now)
+        raise Unavailable(problem)
 
 
 def disconnect_unauthorized(c: Cluster, now: Now) -> None:
@@ -275,8 +287,6 @@ def _begin_admission(
     registry_record.mark_reachable(record)
     changes: dict[str, Message | None] = {registry_record.key_of(old): None for old in replaced}
     changes[registry_record.key_of(agent_id)] = record
-    if record.owner:
-        changes[OWNERS] = reg.Owner()
     c.registry.write(changes, partial(_on_stored, c, admission, replaced), now)
 
 
@@ -374,8 +384,6 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     c.agent_of_link[admission.link] = agent_id
     agent.stream_attempt = admission.stream_attempt
     agent.pings_unanswered, agent.can_lend = 0, call.slows_lenders
-    agent.can_signal, agent.can_extend = call.can_signal, call.can_extend
-    agent.can_hold_devices = call.can_hold_devices
     # The agent may have restarted with sampling turned off.
     agent.network = None
     agent.origin, agent.problems = call.origin, health.parse(call.problems)

@@ -36,7 +36,7 @@ class Report:
     # The user and principal that each executor was launched under. An executor is listed only if
     # they differ from its framework's entry in `frameworks`.
     owners: dict[Key, Owner] = field(default_factory=dict)
-    # Each executor's launch time and role. Agents on older mesos-py releases do not report these.
+    # Each executor's launch time and role.
     launches: dict[Key, tuple[float, str]] = field(default_factory=dict)
     has_history: bool | None = None
 

@@ -208,7 +208,7 @@ class LaunchPlan:
         )
         task_id, resources, user, basic = checked
         if not basic:
-            check_features(info, self.agent.info)
+            check_features(info)
         resources = volume_checks.resolve_task_volumes(info, resources, self.total)
         if task_id in self.tasks:
             raise InvalidValue("task_id", task_id, "is in this call twice")

@@ -23,8 +23,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 def apply_plans(c: Cluster, now: Now) -> None:
     """Begin, prolong and end loans as the allocator has requested since the last call."""
-    # A custom allocator written for an older mesos-py release may lack `pauses`.
-    plans: list[alloc.Pause] = getattr(c.allocator, "pauses", list)()
+    plans = c.allocator.pauses()
     # Begin loans before ending others. If one task takes over from another, the opposite order
     # would briefly overcommit the agent's CPUs and rescind its offers.
     for plan in sorted(plans, key=lambda each: each.until_s is None):

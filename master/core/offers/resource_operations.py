@@ -15,7 +15,7 @@ from master.core.state.records import Agent, Framework, Offer
 from master.core.validation import permissions, volume_checks
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused, TooLarge
+from mesos_py.errors import Conflict, InvalidValue, NotFound, TooLarge
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.conversions import Conversion, conversion_of, reserved_part
 from mesos_py.resources.ranges import intersection
@@ -33,8 +33,6 @@ _FIELDS: Final = {
     Operation.UNRESERVE: "unreserve",
     **volume_checks.FIELDS,
 }
-_CAPABLE: Final = pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK
-_HAS_VOLUMES: Final = pb.AgentInfo.Capability.RESIZE_VOLUME
 
 
 def check_resource_count(operation: pb.Offer.Operation) -> int:
@@ -45,18 +43,6 @@ def check_resource_count(operation: pb.Offer.Operation) -> int:
         text = f"the operation names {named} resources; the limit is {MAX_RESERVATIONS}"
         raise TooLarge(f"resources: {text}", field="resources")
     return named
-
-
-def require_capable(agent: Agent, operation: pb.Offer.Operation) -> None:
-    """Raise Refused if the agent's version does not support the operation."""
-    if _CAPABLE not in agent.capabilities:
-        what = "dynamic reservations"
-    elif operation.type in volume_checks.KINDS and _HAS_VOLUMES not in agent.capabilities:
-        what = "persistent volumes"
-    else:
-        return
-    text = f"agent {agent.agent_id} (version {agent.version}) does not support {what}"
-    raise Refused(f"{text}: it is older than this master")
 
 
 def validate_for_framework(
@@ -77,7 +63,6 @@ def validate_for_framework(
         authorized: Whether to skip the operation's ACL check, because another permission covers it.
     """
     _require_kind(operation)
-    require_capable(agent, operation)
     _require_role_of_offer(operation, role)
     if operation.reserve.source:
         raise InvalidValue("reserve.source", "", "is for operators only")
@@ -172,14 +157,13 @@ def apply_for_operator(
     """Apply an operator's operation to unallocated resources, rescinding offers as needed.
 
     As in Mesos, this does not wait for the agent. Raises NotFound, InvalidValue, TooLarge, Refused
-    (agent too old, or denied) or Conflict (resources in use), without changing state.
+    (denied) or Conflict (resources in use), without changing state.
     """
     agent = c.agents.get(agent_id)
     if agent is None or agent.unreachable is not None:
         raise NotFound("agent", agent_id)
     check_resource_count(operation)
     _require_kind(operation)
-    require_capable(agent, operation)
     permissions.set_creator(operation, caller)
     conversion = _conversion(operation, agent.total)
     permissions.authorize_operation(caller, operation, conversion)

@@ -82,10 +82,7 @@ def running(c: Cluster, jobs: Sequence[QueuedJob]) -> Iterator[Work]:
 
 def waiting(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> list[Work]:
     """List the waiting work in the allocator's order, followed by the work that cannot start."""
-    # A custom allocator written for an older mesos-py release may lack `queue`.
-    queue: Sequence[Queued] = getattr(c.allocator, "queue", lambda *_: ())(
-        c.ledger, now.monotonic_s
-    )
+    queue = c.allocator.queue(c.ledger, now.monotonic_s)
     of_jobs = {each.framework_id for each in jobs}
     places: dict[tuple[str, str], int] = {}
     found: list[tuple[int, Work]] = []

@@ -99,14 +99,7 @@ def _tell(c: Cluster, means: UsageMeans, now: Now) -> None:
     if rounded == means.published:
         return
     means.published = rounded
-    try:
-        c.allocator.tell(PastUsage(rounded))
-    except Exception as error:
-        # A custom allocator written for an older mesos-py release may reject this event. Log that
-        # once.
-        if not c.counters.get("dropped/allocator-rejects-past-usage"):
-            c.drop("allocator-rejects-past-usage", why=repr(error))
-        return
+    c.allocator.tell(PastUsage(rounded))
     c.request_allocation(now)
 
 

@@ -17,7 +17,7 @@ from master.core.offers import offer_lifecycle
 from master.core.roles import needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Offer
-from master.core.state.registry import ROLE, ROLE_LIMITS, WEIGHT
+from master.core.state.registry import ROLE, WEIGHT
 from master.core.validation.policy_checks import Violation, find_violations
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
@@ -161,8 +161,6 @@ def _records(c: Cluster, change: Change, merged: RolePolicy) -> dict[str, Messag
         records[WEIGHT + change.role] = weight
     if set(fields) - {"weight"}:
         records[ROLE + change.role] = role_record(merged)
-    if merged.limits_time or merged.user_limit or merged.user_jobs is not None:
-        records[ROLE_LIMITS] = reg.Role()
     return records
 
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.core.state.registry import FRAMEWORK_OWNER, OWNERS, Registry
+from master.core.state.registry import FRAMEWORK_OWNER, Registry
 from mesos_py.base.clock import Now
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
@@ -55,7 +55,7 @@ class Owners:
         key = FRAMEWORK_OWNER + info.id.value
         self._ended.pop(key, None)
         owner = reg.Owner(principal=info.principal, user=info.user, since=_time(now))
-        self._registry.write({OWNERS: reg.Owner(), key: owner}, on_durable, now)
+        self._registry.write({key: owner}, on_durable, now)
 
     def end(self, framework_id: str, now: Now) -> None:
         """Mark a removed framework's owner record as ended. Keep at most MAX_ENDED such records."""

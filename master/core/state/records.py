@@ -22,7 +22,6 @@ from master.core.state.status_history import StatusHistory
 from mesos_py.allocation import Grant, Need, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
-from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.loans import Loans
 from mesos_py.model.precedence import precedence_of
 from mesos_py.model.stopping import grace_of
@@ -187,10 +186,7 @@ def _unit_of(extras: pb.Task) -> UnitLabels:
     if unit.pausable and has_whole_cores(extras.labels):
         # A loan would be useless, because no other task could use this task's exclusive cores.
         unit = unit._replace(pausable=False)
-    job = next((label.value for label in extras.labels.labels if label.key == JOB_LABEL), "")
-    # Treat a job's task without a `need` label as a service. mesos-py 0.3.0 did not label services,
-    # so such a task could be a database that must be protected.
-    return unit._replace(service=job) if job and not unit.need else unit
+    return unit
 
 
 def time_limit_s(info: pb.TaskInfo | pb.Task) -> float:
@@ -635,10 +631,7 @@ class Agent:
     devices: tuple[Device, ...] = ()
     # Whether the agent slows a task on PAUSE_TASK.
     can_lend: bool = False
-    can_signal: bool = False
-    can_extend: bool = False
     forwards_services: bool = False
-    can_hold_devices: bool = False
     # Whether a transaction is waiting for preempted tasks on this agent to exit. A loan would
     # give their CPUs to other work.
     is_preempting: bool = False

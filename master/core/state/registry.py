@@ -8,7 +8,7 @@ callback. A record maps a key to a serialized `registry.proto` message.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -23,39 +23,16 @@ WEIGHT: Final = "weight/"
 ROLE: Final = "role/"
 MAINTENANCE: Final = "maintenance"
 FRAMEWORK_OWNER: Final = "owner/"
-# Present once any ID has an owner. Storage then uses format 2, which older masters refuse.
-OWNERS: Final = "owners"
-# Storage uses format 3 once it holds a plan.
 PLAN: Final = "plan/"
 PLAN_CLOCK: Final = "plan-clock"
-# Storing a security policy raises the registry format to 4. That locks out older masters, which
-# would not enforce the policy.
 SECURITY_POLICY: Final = "security-policy"
-# The job scheduler's records, which the master does not parse here. Storing one raises the registry
-# format to 5.
+# The job scheduler's records, which the master does not parse here.
 JOBS: Final = "jobs/"
-# Advance reservations. Storing one raises the registry format to 6. That locks out older masters,
-# which would ignore the reservation.
+# Advance reservations.
 CALENDAR: Final = "calendar/"
-# An empty record, present once any role has had a time limit or a cap per user. It raises the
-# registry format to 7. That locks out older masters, which would not enforce these limits.
-ROLE_LIMITS: Final = "role-limits"
-# An empty record, present once a Unix account has logged in. It raises the registry format to 8.
-# That locks out older masters, which could not parse the policy.
-ACCOUNTS: Final = "accounts"
 PAST_USAGE: Final = "past-usage"
 CLUSTER: Final = "cluster"
 RESTORATION: Final = "restoration"
-# The registry format that each key, or key prefix up to the first slash, requires.
-_FORMATS: Final = {
-    OWNERS: 2,
-    PLAN: 3,
-    SECURITY_POLICY: 4,
-    JOBS: 5,
-    CALENDAR: 6,
-    ROLE_LIMITS: 7,
-    ACCOUNTS: 8,
-}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
 # term of every master that tried to store it.
@@ -64,11 +41,6 @@ MAX_RECORD_BYTES: Final = 512 * 1024
 MAX_WRITE_BYTES: Final = 640 * 1024
 
 M = TypeVar("M", bound=Message)
-
-
-def format_for(keys: Iterable[str]) -> int:
-    """Return the lowest storage format that can hold records with these keys."""
-    return max((_FORMATS.get("".join(key.partition("/")[:2]), 1) for key in keys), default=1)
 
 
 def too_large(what: str, size: int, limit: int) -> TooLarge:

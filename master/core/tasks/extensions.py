@@ -7,11 +7,10 @@ extension, and plans with the new limit once the agent reports it in a status.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Task, time_limit_s
-from mesos_py.allocation import Queued
 from mesos_py.base.clock import Now
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import Conflict, InvalidValue, Refused
@@ -42,10 +41,7 @@ def with_gangs(c: Cluster, wanted: Mapping[Task, float]) -> dict[Task, float]:
 
 def request(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) -> None:
     """Send each task's new limit to its agent, or raise MesosPyError and send nothing."""
-    # A custom allocator written for an older mesos-py release may lack `queue`.
-    queue: Sequence[Queued] = getattr(c.allocator, "queue", lambda *_: ())(
-        c.ledger, now.monotonic_s
-    )
+    queue = c.allocator.queue(c.ledger, now.monotonic_s)
     booked: dict[tuple[str, str], float] = {}
     users = {name: c.user_of(each) or name for name, each in c.frameworks.items()}
     for entry in queue:
@@ -79,8 +75,6 @@ def _check_possible(c: Cluster, task: Task, limit_s: float) -> bool:
         raise Refused(f"{subject} runs in an executor, and only command tasks can be extended")
     if agent is None or not agent.connected:
         raise Conflict(f"{subject}: its agent is not connected")
-    if not agent.can_extend:
-        raise Refused(f"{subject}: its agent ({agent.version}) cannot extend limits; upgrade it")
     has_loans = c.ledger.lent(task.agent_id) or c.ledger.overdrawn(task.agent_id)
     if task.short or (has_loans and is_short(time_limit_s(task.extras))):
         raise Conflict(f"{subject} uses CPUs that are available only to short tasks")

@@ -74,8 +74,6 @@ def send_signal(c: Cluster, task: Task, name: str) -> None:
         raise Refused(f"{subject} runs in an executor, and only command tasks take signals")
     if agent is None or not agent.connected:
         raise Unavailable(f"{subject}: its agent is not connected")
-    if not agent.can_signal:
-        raise Refused(f"{subject}: the version of its agent ({agent.version}) cannot send signals")
     command = agent_pb2.Event.SignalTask(signal=name)
     command.framework_id.value, command.task_id.value = task.framework_id, task.task_id
     c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.SIGNAL_TASK, signal_task=command))

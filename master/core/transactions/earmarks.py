@@ -57,11 +57,8 @@ def describe_tasks(gate: ClaimGate, tasks: Sequence[pb.TaskInfo], starts_executo
     The gate uses both to decide which bookings the tasks may use. If the tasks start an executor,
     there is no time limit, because the executor can outlive them.
     """
-    # A `ClaimGate` written for an older mesos-py release may lack these methods.
-    if (limit := getattr(gate, "limit_duration", None)) is not None:
-        limit(math.inf if starts_executor else max(map(time_limit_s, tasks)))
-    if (serve_need := getattr(gate, "serve_need", None)) is not None:
-        serve_need(unit_labels(tasks[0].labels).need if tasks[0].HasField("labels") else "")
+    gate.limit_duration(math.inf if starts_executor else max(map(time_limit_s, tasks)))
+    gate.serve_need(unit_labels(tasks[0].labels).need if tasks[0].HasField("labels") else "")
 
 
 def _account(c: Cluster, key: AccountKey, amounts: Mapping[str, int], sign: int = 1) -> None:

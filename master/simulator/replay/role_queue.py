@@ -171,10 +171,9 @@ class RoleQueue:
 
     def _place(self, queued: _Queued) -> dict[str, int]:
         gate, job, left = self.framework.gate(), queued.job, queued.left
-        # An allocator plug-in written for an earlier release may lack these methods.
-        if gate is not None and job.limit_s < math.inf and hasattr(gate, "limit_duration"):
+        if gate is not None and job.limit_s < math.inf:
             gate.limit_duration(job.limit_s)
-        if gate is not None and self._needs and hasattr(gate, "serve_need"):
+        if gate is not None and self._needs:
             gate.serve_need(queued.need)
         counts = {}
         for agent_id, free, fitting in self._pool.agents(job.each):

@@ -33,6 +33,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.version import VERSION
 from tests.kit.http.raw_http import TIMEOUT_S, Connection, Head, connected, request
 
 PATH = "/api/v1/scheduler"
@@ -119,7 +120,7 @@ class SimulatedAgent:
         capability = pb.AgentInfo.Capability(type=pb.AgentInfo.Capability.AGENT_DRAINING)
         asked = ACall.Register(
             agent_info=self.info,
-            version="0.1.0",
+            version=VERSION,
             protocol_version=1,
             capabilities=[capability],
         )

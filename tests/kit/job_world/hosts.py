@@ -18,6 +18,7 @@ from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
+from mesos_py.version import VERSION
 
 _START_S = 0.05
 
@@ -206,7 +207,7 @@ class Host:
         if self.link is None and not self.partitioned:
             self.cluster.log(f"{self.name} registers")
             self.link = self.cluster.connect(self)
-            call = self._core.register_call("0.3.0", 1)
+            call = self._core.register_call(VERSION, 1)
             call.register.service_forwarding = self.cluster.forwarding
             self._send(call)
 

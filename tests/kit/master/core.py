@@ -28,6 +28,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.version import VERSION
 
 FCall = sched.Call
 ACall = agent_pb2.Call
@@ -258,13 +259,12 @@ class FakeAgent:
                 tasks=tasks,
                 executors=executors,
                 frameworks=frameworks,
-                version="0.1.0",
                 protocol_version=1,
                 capabilities=[pb.AgentInfo.Capability(type=each) for each in self.capabilities],
                 draining=self.draining,
                 can_pause=True,
                 slows_lenders=self.slows_lenders,
-                **fields,
+                **{"version": VERSION} | fields,
             ),
         )
         self.world.core.agent_call(self.link, call, self.world.clock.now())

@@ -47,7 +47,7 @@ def test_every_flag_sets_its_allocator_option():
             revocation_cap="5%",
             revocation_hold="1m",
             fair_share_wait="2h",
-            hold_horizon="5m",
+            later_bookings="false",
             priority_preemption="yes",
             allocator_seed="7",
         ),
@@ -68,7 +68,7 @@ def test_every_flag_sets_its_allocator_option():
         revocation_cap=0.05,
         revocation_hold_s=60.0,
         fair_share_wait_s=7200.0,
-        hold_horizon_s=300.0,
+        later_bookings=False,
         preempt=True,
         seed=7,
     )

@@ -19,8 +19,7 @@ export const href = (page: string, params: Params = {}) => `#/${page}${query(par
 function current(): Route {
   const [page = "", ...rest] = location.hash.replace(/^#\/?/, "").split("?");
   const params = Object.fromEntries(new URLSearchParams(rest.join("?")));
-  // Bookmarks from older releases have the overview's time range on the root page.
-  return { page: !page && params.range ? "overview" : page, params };
+  return { page, params };
 }
 
 export const route = new Store(current());

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from master.backup import file
-from master.core.state import registry
 from master.registry import sqlite
 from master.uploads.store import path_of
 from mesos_py.base.atomic_files import DirectoryLock
@@ -66,12 +65,9 @@ def test_incomplete_download_leaves_the_previous_private_file(tmp_path):
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-def test_newer_backup_and_registry_formats_are_refused(cli, tmp_path, monkeypatch):
+def test_newer_backup_format_is_refused(cli, tmp_path):
     (tmp_path / "b").write_bytes(b"mesos-py backup 2\n")
     assert "upgrade mesos-py" in cli("inspect", tmp_path / "b")[1]
-    monkeypatch.setattr(registry, "format_for", lambda _: 99)
-    with pytest.raises(InvalidValue, match="99"):
-        write_backup(tmp_path / "b")
 
 
 def test_record_that_zookeeper_could_not_store_is_refused(tmp_path):

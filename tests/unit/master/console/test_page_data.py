@@ -29,10 +29,8 @@ async def test_small_cluster_explains_every_waiting_framework_on_first_view(scen
 
 async def test_agent_in_the_maintenance_schedule_can_be_drained_with_a_deadline(scene):
     agent = scene.world.agent("north")
-    assert not (await scene.page("agent", id=agent.id))["why_undrainable"]
     schedule = {"schedule": {"windows": [window(machine("north"))]}}
     await scene.ask(Call.UPDATE_MAINTENANCE_SCHEDULE, update_maintenance_schedule=schedule)
-    assert not (await scene.page("agent", id=agent.id))["why_undrainable"]
     request = {"agent_id": {"value": agent.id}, "deadline": {"seconds": 900}}
     await scene.ask(Call.DRAIN_AGENT, drain_agent=request)
     assert (await scene.page("agent", id=agent.id))["state"].startswith("drain")

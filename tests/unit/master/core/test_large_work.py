@@ -5,9 +5,9 @@ import pytest
 from tests.kit.master.queues import Queue, Scene
 
 
-@pytest.mark.parametrize(("horizon_s", "is_held"), [(60.0, True), (0.0, False)])
-def test_large_task_starves_behind_small_ones_unless_resources_are_held_for_it(horizon_s, is_held):
-    scene = Scene(victims="off", hold_horizon_s=horizon_s)
+@pytest.mark.parametrize("is_held", [True, False])
+def test_large_task_starves_behind_small_ones_unless_resources_are_held_for_it(is_held):
+    scene = Scene(victims="off", later_bookings=is_held)
     Queue(scene, "early", 1, 7.0)
     scene.run_until(1)
     Queue(scene, "stream", 100, 10.0)

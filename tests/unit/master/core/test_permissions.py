@@ -4,7 +4,6 @@ import pytest
 
 from master.core.state import owners
 from master.core.state.cluster import Options
-from master.core.state.registry import OWNERS
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.security.authorization import grants
@@ -135,7 +134,6 @@ def test_unauthorized_agent_may_retry_and_cannot_raise_the_leader_epoch(world):
 
 def test_only_its_owner_can_use_or_replace_an_agent_id(world):
     agent = world.login("node").agent("h")
-    assert OWNERS in world.records
     leader = world.next_leader()
     other = FakeAgent(leader.login("admin"), "h", "cpus:1", {})
     other.info.CopyFrom(agent.info)

@@ -39,6 +39,9 @@ class Gated(Storage):
         finally:
             self.under_way -= 1
 
+    async def stamp(self, version: int) -> None:
+        await self.inner.stamp(version)
+
     async def raise_epoch(self, at_least: int) -> int:
         return await self.inner.raise_epoch(at_least)
 

@@ -7,6 +7,7 @@ import shutil
 import pytest
 
 from master.registry import restoring
+from master.registry.base import FORMAT
 from master.registry.restored_policy import policy_after_restore
 from master.registry.snapshot import Snapshot
 from master.standby_policy import is_rolled_back
@@ -25,7 +26,7 @@ from tests.kit.master.on_fake_tree import PATH, OnFake
 async def test_restore_that_stops_after_any_transaction_leaves_the_old_or_the_new_registry():
     old, world = {"jobs/job/old": b"x"}, World()
     big = {f"jobs/job/{n}": random.Random(n).randbytes(200_000) for n in range(10)}
-    backup = restoring.with_restoration(Snapshot(40, big), 0, resume_runs=False)
+    backup = restoring.with_restoration(Snapshot(40, big, format=5), 0, resume_runs=False)
     await (storage := OnFake(world)).claim()
     await storage.write([old])
     start, outcomes = len(world.states), []
@@ -34,12 +35,12 @@ async def test_restore_that_stops_after_any_transaction_leaves_the_old_or_the_ne
         crashed = World([nodes])
         raw = (await OnFake(crashed).peek_all()).records
         if {k: v for k, v in raw.items() if "restoring" not in k} not in (old, backup.records):
-            assert Head.FromString(nodes[f"{PATH}/head"][0]).format == 6
+            assert Head.FromString(nodes[f"{PATH}/head"][0]).format == 5
             outcomes.append("half")
         claimed = await restoring.SettledStorage(OnFake(crashed)).claim()
         assert claimed.records == old or (claimed.records == backup.records and claimed.epoch > 40)
         assert await OnFake(crashed).peek_all() == claimed
-        assert Head.FromString(crashed.nodes[f"{PATH}/head"][0]).format == 5
+        assert claimed.format == (FORMAT if claimed.records == old else 5)
         outcomes.append("old" if claimed.records == old else "new")
     assert set(outcomes) == {"old", "half", "new"}
 

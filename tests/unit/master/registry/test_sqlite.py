@@ -10,7 +10,7 @@ import pytest
 
 from master.core.roles.policies import read_role
 from master.core.state import calendar
-from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
+from master.core.state.registry import PLAN, SECURITY_POLICY
 from master.plans import parser
 from master.registry import sqlite
 from master.registry.sqlite import NAME, SqliteStorage
@@ -118,7 +118,7 @@ def test_registry_refuses_a_foreign_sqlite_database(tmp_path):
 async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 8")
+    refused(tmp_path, f"has format 99, and this version supports up to {sqlite.FORMAT}")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -231,17 +231,20 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
     claimed = await made.claim()
     await made.close()
     assert claimed.epoch == 43
+    assert claimed.format == format
+    markers = {"owners": 2, "role-limits": 7, "accounts": 8}
     assert claimed.records == {
+        **{key: b"" for key, since in markers.items() if since <= format <= 8},
         "agent/S1": b"\n\x04host",
         "weight/eng": b"\t\x00\x00\x00\x00\x00\x00\x00@",
         "maintenance": b"",
-        **({OWNERS: b"", "owner/F1": b"\n\x03ann"} if format > 1 else {}),
+        **({"owner/F1": b"\n\x03ann"} if format > 1 else {}),
         **({"plan/1": REVISION.SerializeToString()} if format > 2 else {}),
         **({SECURITY_POLICY: POLICY} if format > 3 else {}),
         **({f"jobs/upload/{'0' * 64}/ann": b""} if format > 4 else {}),
         **({"calendar/demo": RESERVATION.SerializeToString()} if format > 5 else {}),
-        **({"role-limits": b"", "role/eng": b"\n\x02@\x03"} if format > 6 else {}),
-        **({"accounts": b"", SECURITY_POLICY: POLICY + ACCOUNT} if format > 7 else {}),
+        **({"role/eng": b"\n\x02@\x03"} if format > 6 else {}),
+        **({SECURITY_POLICY: POLICY + ACCOUNT} if format > 7 else {}),
     }
 
 
@@ -257,46 +260,6 @@ async def test_security_policy_in_a_format_4_registry_still_parses(tmp_path):
     assert format_of(tmp_path) == 4
     revision = security_pb2.Revision.FromString((await read(tmp_path))[SECURITY_POLICY])
     assert (revision.version, contents.unpack(revision).acls) == (1, '{"permissive": true}')
-
-
-async def test_first_owner_record_upgrades_the_registry_format_to_2(tmp_path):
-    shutil.copy(FIXTURES / "registry-format-1.sqlite", tmp_path / NAME)
-    for key, expected in (("agent/S2", 1), (OWNERS, 2), ("agent/S3", 2)):
-        storage = SqliteStorage(tmp_path)
-        assert "agent/S1" in (await storage.claim()).records
-        await storage.write([{key: b""}])
-        await storage.close()
-        assert format_of(tmp_path) == expected
-
-
-@pytest.mark.parametrize("older", [1, 2])
-async def test_first_plan_record_upgrades_the_registry_format_to_3(tmp_path, older):
-    shutil.copy(FIXTURES / f"registry-format-{older}.sqlite", tmp_path / NAME)
-    # A later owner must not lower the format to 2.
-    for key, expected in (("agent/S2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/S3", 3)):
-        await filled(tmp_path, {key: b""})
-        assert format_of(tmp_path) == expected, key
-
-
-async def test_failed_plan_write_does_not_upgrade_the_registry_format(storage, tmp_path):
-    pragma(storage, "PRAGMA max_page_count = 1")
-    with pytest.raises(Unavailable, match="disk is full"):
-        await storage.write([{f"{PLAN}1": b"x" * 100_000}])
-    assert format_of(tmp_path) == 1
-
-
-async def test_first_job_record_upgrades_the_registry_format_to_5(tmp_path):
-    shutil.copy(FIXTURES / "registry-format-4.sqlite", tmp_path / NAME)
-    for key, expected in (("role/jobs/a", 4), ("jobs/a", 5), (OWNERS, 5)):
-        await filled(tmp_path, {key: b""})
-        assert format_of(tmp_path) == expected, key
-
-
-async def test_first_advance_reservation_upgrades_the_registry_format_to_6(tmp_path):
-    shutil.copy(FIXTURES / "registry-format-5.sqlite", tmp_path / NAME)
-    for key, expected in (("past-usage", 5), ("calendar/a", 6), (OWNERS, 6)):
-        await filled(tmp_path, {key: b""})
-        assert format_of(tmp_path) == expected, key
 
 
 async def test_advance_reservation_in_a_format_6_registry_still_parses(tmp_path):

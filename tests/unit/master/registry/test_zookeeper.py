@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
+from master.core.state.registry import SECURITY_POLICY
 from master.registry import buckets
+from master.registry.base import FORMAT
 from mesos_py.election.zookeeper.steps import Create, Delete, Put
 from mesos_py.errors import (
     InternalError,
@@ -66,34 +67,7 @@ async def test_registry_znode_layout_matches_the_documentation(world):
         f"{PATH}/records/000000",
     ]
     head = Head.FromString(world.nodes[f"{PATH}/head"][0])
-    assert (head.format, head.epoch, head.transaction, head.buckets) == (1, 5, 1, 1)
-
-
-async def test_first_owner_record_upgrades_the_registry_format_to_2(world):
-    for key, expected in (("agent/1", 1), (OWNERS, 2), ("agent/2", 2)):
-        storage = OnFake(world)
-        await storage.claim()
-        await storage.write([{key: b""}])
-        assert Head.FromString(world.nodes[f"{PATH}/head"][0]).format == expected
-
-
-@pytest.mark.parametrize(("first", "older"), [("agent/1", 1), (OWNERS, 2)])
-async def test_first_plan_record_upgrades_the_registry_format_to_3(world, first, older):
-    # A later owner must not lower the format to 2.
-    steps = ((first, older), ("agent/2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/3", 3))
-    for key, expected in steps:
-        storage = OnFake(world)
-        await storage.claim()
-        await storage.write([{key: b""}])
-        assert Head.FromString(world.nodes[f"{PATH}/head"][0]).format == expected, key
-    assert (await stored(world)).keys() == {key for key, _ in steps}
-
-
-async def test_first_job_record_upgrades_the_registry_format_to_5(world):
-    storage = OnFake(world)
-    await storage.claim()
-    await storage.write([{"jobs/a": b""}])
-    assert Head.FromString(world.nodes[f"{PATH}/head"][0]).format == 5
+    assert (head.format, head.epoch, head.transaction, head.buckets) == (FORMAT, 5, 1, 1)
 
 
 async def test_standby_searches_a_registry_with_jobs_only_once_it_has_a_policy(world, monkeypatch):
@@ -349,8 +323,8 @@ async def test_damaged_registry_bucket_error_names_its_path(world):
         (b"\xff\xff", "is damaged"),
         (b"", "is damaged: it has no format"),
         (
-            Head(format=9, epoch=3).SerializeToString(),
-            "has format 9, and this version supports up to",
+            Head(format=99, epoch=3).SerializeToString(),
+            "has format 99, and this version supports up to",
         ),
     ],
 )

@@ -6,7 +6,7 @@ import pytest
 
 from master.api.operator.visibility import Visibility
 from master.console.cache import Cache
-from master.console.pages import activity, agents
+from master.console.pages import activity
 from master.console.paging import Query
 from master.core.roles.access import role_refusal
 from master.core.state.cluster import Options
@@ -277,11 +277,3 @@ def test_job_token_is_refused_on_the_marathon_api():
     credentials.check_path(caller, Request(path="/jobs/v1/submissions"))
     with pytest.raises(Forbidden):
         credentials.check_path(caller, Request(path="/v2/apps"))
-
-
-async def test_console_says_why_an_agent_cannot_be_drained_only_to_those_who_may_drain(scene):
-    scene.cluster.agents[scene.agent.id].capabilities = frozenset()
-    for withdrawn in ((), (Action.DRAIN_AGENTS,)):
-        view = Visibility(caller_without(*withdrawn))
-        query = Query("agent", {"id": scene.agent.id}, scene.operator, view, Cache())
-        assert bool((await agents.agent(query))["why_undrainable"]) == (not withdrawn)

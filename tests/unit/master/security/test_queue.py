@@ -12,7 +12,7 @@ from master.core.queue.work import Work
 from mesos_py.allocation import Need, Queued
 from mesos_py.cli import queue_text
 from mesos_py.cli.commands.doctor import checks, facts
-from mesos_py.errors import Conflict, Forbidden, InvalidValue, Refused, Unavailable
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.acl_file import dump_acls, parse_acls
 from mesos_py.security.authorization.actions import Action
@@ -31,7 +31,6 @@ async def lab():
     lab = Scene()
     world = lab.world
     lab.agent, lab.framework = world.agent(), world.framework("mpirun --key private")
-    lab.agent.register(can_extend=True)
     task = world.task("private-task")
     task.max_completion_time.nanoseconds = 3600 * 10**9
     lab.framework.launch(lab.framework.offers()[0], task)
@@ -147,12 +146,9 @@ async def test_refused_extension_does_not_reach_the_agent(lab, arguments, error,
     assert not lab.agent.take(Event.EXTEND_TASK)
 
 
-async def test_extension_fails_on_a_silent_agent_and_on_an_old_agent(lab, monkeypatch):
+async def test_extension_fails_on_a_silent_agent(lab, monkeypatch):
     monkeypatch.setattr("master.api.operator.changes._CONFIRM_POLLS", 1)
     with pytest.raises(Conflict, match="not confirmed"):
-        await extend(lab, 7200)
-    lab.world.cluster.agents[lab.agent.id].can_extend = False
-    with pytest.raises(Refused, match="upgrade it"):
         await extend(lab, 7200)
 
 

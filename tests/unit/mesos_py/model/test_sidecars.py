@@ -5,19 +5,16 @@ import pytest
 from mesos_py.builders.tasks import command_info
 from mesos_py.errors import InvalidValue
 from mesos_py.model.sidecars import check_processes
-from mesos_py.model.task_features import TASK_FEATURES, check_features
+from mesos_py.model.task_features import check_features
 from mesos_py.security.redaction import redacted
 from mesos_py.v1 import types_pb2 as pb
 
 
 @pytest.mark.parametrize("fields", [{"setup": [{}]}, {"sidecars": [{}]}, {"templates": {}}])
-def test_new_fields_need_a_command_task_and_a_new_agent(fields):
-    new = pb.AgentInfo(task_features=TASK_FEATURES)
-    check_features(pb.TaskInfo(**fields), new)
-    with pytest.raises(InvalidValue, match="upgrade the agent"):
-        check_features(pb.TaskInfo(**fields), pb.AgentInfo())
+def test_new_fields_need_a_command_task(fields):
+    check_features(pb.TaskInfo(**fields))
     with pytest.raises(InvalidValue, match="needs a command task"):
-        check_features(pb.TaskInfo(executor={}, **fields), new)
+        check_features(pb.TaskInfo(executor={}, **fields))
 
 
 @pytest.mark.parametrize(

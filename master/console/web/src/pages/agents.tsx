@@ -35,7 +35,6 @@ type Cell = [
 
 interface Details extends Agent {
   revision: string;
-  why_undrainable: string;
   address: string;
   version: string;
   attributes: Record<string, string>;
@@ -265,31 +264,27 @@ function Actions({ agent }: { agent: Details }) {
           <p>Its resources are no longer offered. Its tasks keep running.</p>
         </Action>
       )}
-      {agent.why_undrainable && <small>Cannot be drained: {agent.why_undrainable}.</small>}
-      {may.drain &&
-        !agent.why_undrainable &&
-        (agent.evacuation || !agent.state.startsWith("drain")) && (
-          <Action
-            label="Drain"
-            revision={revision}
-            verb="Drain agent"
-            title={`Drain ${agent.name}?`}
-            danger
-            run={drain}
-          >
-            <p>
-              The agent's resources are no longer offered. Services move their instances, and then
-              what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0 kills at
-              once.
-            </p>
-            <Field label="Deadline for services in seconds" name="deadline" initial="900" />
-            <Field
-              label="Maximum grace period in seconds"
-              name="grace"
-              hint="default: that of each task"
-            />
-          </Action>
-        )}
+      {may.drain && (agent.evacuation || !agent.state.startsWith("drain")) && (
+        <Action
+          label="Drain"
+          revision={revision}
+          verb="Drain agent"
+          title={`Drain ${agent.name}?`}
+          danger
+          run={drain}
+        >
+          <p>
+            The agent's resources are no longer offered. Services move their instances, and then
+            what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0 kills at once.
+          </p>
+          <Field label="Deadline for services in seconds" name="deadline" initial="900" />
+          <Field
+            label="Maximum grace period in seconds"
+            name="grace"
+            hint="default: that of each task"
+          />
+        </Action>
+      )}
     </>
   );
 }

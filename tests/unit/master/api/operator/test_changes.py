@@ -78,20 +78,16 @@ async def test_killing_a_terminal_task_is_a_conflict(scene):
 
 
 @pytest.mark.parametrize(
-    ("signal", "state", "can_signal", "problem"),
+    ("signal", "state", "problem"),
     [
-        ("hup", pb.TASK_RUNNING, True, ""),
-        ("hup", pb.TASK_KILLING, True, ""),
-        ("SIGHUPP", pb.TASK_RUNNING, True, "did you mean 'SIGHUP'"),
-        ("hup", pb.TASK_STARTING, True, "is not running: STARTING"),
-        ("hup", pb.TASK_RUNNING, False, "cannot send signals"),
+        ("hup", pb.TASK_RUNNING, ""),
+        ("hup", pb.TASK_KILLING, ""),
+        ("SIGHUPP", pb.TASK_RUNNING, "did you mean 'SIGHUP'"),
+        ("hup", pb.TASK_STARTING, "is not running: STARTING"),
     ],
 )
-async def test_signal_goes_to_the_agent_or_is_refused_with_the_cause(
-    scene, signal, state, can_signal, problem
-):
+async def test_signal_goes_to_the_agent_or_is_refused_with_the_cause(scene, signal, state, problem):
     agent, framework = scene.world.agent(), scene.world.framework()
-    agent.register(can_signal=can_signal)
     framework.start("t1")
     agent.report("t1", state, framework)
     agent.take()

@@ -9,6 +9,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.version import VERSION
 from tests.kit.master.core import FakeFramework, World
 
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
@@ -104,7 +105,7 @@ def test_operator_api_agent_lists_allocated_and_offered_resources(world):
     assert message.agent_info == agent.info
     assert message.active
     assert message.state == "connected"
-    assert message.version == "0.1.0"
+    assert message.version == VERSION
     assert message.running_tasks == 1
     assert text(message.total_resources) == "cpus:4;mem:4096"
     assert text(message.allocated_resources) == "cpus:1;mem:32"

@@ -11,7 +11,6 @@ from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.security_policy import SecurityPolicyCalls
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
-from master.core.state.registry import format_for
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, TooLarge, Unauthenticated
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
@@ -309,7 +308,6 @@ async def test_concurrent_first_logins_survive_a_new_policy_and_a_failover(leade
     (leader.work_dir / CACHE_NAME).unlink()
     await leader.start()
     assert leader.guard.policy.authorizer.admission.accounts == {"ann": ("lab",), "bob": ("lab",)}
-    assert format_for(leader.world.records) == 8
 
 
 def test_security_policy_cache_of_format_2_keeps_its_accounts(tmp_path):

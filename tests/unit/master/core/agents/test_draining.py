@@ -345,14 +345,6 @@ def test_concurrent_drain_calls_are_applied_in_order(scene):
     assert scene.row.drain.config.max_grace_period.nanoseconds == 5 * 10**9
 
 
-def test_agent_without_the_draining_capability_cannot_be_drained(scene):
-    scene.agent.disconnect()
-    scene.agent.capabilities = []
-    scene.agent.register(**scene.running())
-    with pytest.raises(Conflict, match=r"its version \(0.1.0\) cannot be drained"):
-        scene.operator.drain(scene.agent)
-
-
 def test_negative_drain_grace_period_is_rejected(scene):
     with pytest.raises(InvalidValue, match="max_grace_period"):
         scene.operator.drain(scene.agent, grace_s=-1)

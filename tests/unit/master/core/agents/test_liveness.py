@@ -6,6 +6,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.version import VERSION
 from tests.kit.master.core import FakeAgent, World
 
 Call = agent_pb2.Call
@@ -40,7 +41,7 @@ def attempt(world, agent=None, **fields):
     agent = agent or FakeAgent(world, "host", "cpus:4", {})
     link = world.link()
     register = Call.Register(
-        **{"agent_info": agent.info, "version": "0.1.0", "protocol_version": 1, **fields}
+        **{"agent_info": agent.info, "version": VERSION, "protocol_version": 1, **fields}
     )
     world.core.agent_call(link, Call(type=Call.REGISTER, register=register), world.clock.now())
     events = world.outbox.take(link)

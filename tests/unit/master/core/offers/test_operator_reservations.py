@@ -3,11 +3,11 @@
 import pytest
 
 from master.core.offers import resource_operations
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, TooLarge
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, TooLarge
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.master.core import FakeAgent, World
+from tests.kit.master.core import World
 from tests.kit.master.reserving import Operation, amount, by, reserve, unreserve
 
 OPS = by("ops", "olga")
@@ -132,14 +132,6 @@ def test_reserve_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
         operate(world, agent, reserve(TWO))
     world.advance(3600)
     with pytest.raises(NotFound):
-        operate(world, agent, reserve(TWO))
-
-
-def test_reserve_is_refused_on_an_agent_without_the_reservation_capability(world):
-    agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
-    agent.capabilities = []
-    agent.register()
-    with pytest.raises(Refused, match="older than this master"):
         operate(world, agent, reserve(TWO))
 
 

@@ -2,9 +2,8 @@
 
 import pytest
 
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 from mesos_py.resources.vector import EMPTY
-from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
 from tests.kit.master.reserving import (
     Operation,
@@ -132,14 +131,6 @@ def test_volume_in_use_cannot_be_destroyed_or_resized(world, agent):
     for operation in (grow(MADE, amount(OPS, disk=1)), shrink(MADE, 1)):
         with pytest.raises(Conflict, match="'v1': is in use"):
             operate(world, agent, operation)
-
-
-def test_create_is_refused_on_an_agent_without_volume_support(world, agent):
-    world.cluster.agents[agent.id].capabilities = (
-        pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK,
-    )
-    with pytest.raises(Refused, match="does not support persistent volumes: it is older"):
-        operate(world, agent, create(MADE))
 
 
 def test_create_volume_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):

@@ -301,18 +301,6 @@ def test_accept_filter_covers_only_leftover_resources_that_were_in_the_offer(
     assert made == free_total(refused)
 
 
-def test_reserve_is_not_sent_to_an_agent_without_the_reservation_capability(world):
-    agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
-    agent.capabilities = []
-    agent.register()
-    framework = world.framework(role="ads")
-    (offer,) = framework.offers()
-    framework.accept([offer], [reserve(amount(by("ads"), cpus=1), "op")])
-    (status,) = statuses(framework)
-    assert "older than this master" in status.message
-    assert not ordered(agent)
-
-
 def test_serialized_size_of_an_agents_reservations_is_limited(monkeypatch, agent, framework):
     (offer,) = framework.offers()
     wordy = amount(by("ads", "alice", {"k": "v" * 200}), cpus=1)

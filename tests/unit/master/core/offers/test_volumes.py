@@ -263,17 +263,6 @@ def test_volume_in_use_cannot_be_destroyed_or_resized(world, agent, framework, o
     assert world.cluster.ledger.total(agent.id).contains(mine())
 
 
-def test_create_is_not_sent_to_an_agent_without_volume_support(world):
-    agent = FakeAgent(world, "old", "cpus:4;mem:400;disk:200", {})
-    agent.capabilities.remove(pb.AgentInfo.Capability.RESIZE_VOLUME)
-    agent.register()
-    framework = world.framework(role="ads", principal="alice")
-    framework.accept([offered(framework)], [reserve(DISK), create(mine(), "op")], refuse_s=0)
-    (status,) = statuses(framework)
-    assert "does not support persistent volumes: it is older than this master" in status.message
-    assert [order.info.type for order in ordered(agent)] == [Operation.RESERVE]
-
-
 def test_volumes_count_against_the_agents_reservation_limit(monkeypatch, agent, framework):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     volumes = [create(mine(10, f"v{number}")) for number in range(3)]

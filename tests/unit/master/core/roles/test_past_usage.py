@@ -116,16 +116,3 @@ def test_damaged_record_is_skipped():
     record = reg.PastUsage(entries=[{"role": "*", "thousandths": {"cpus": math.nan}}])
     scene.world.records[PAST_USAGE] = record.SerializeToString()
     assert scene.world.successor(allocator=Scripted()).cluster.past_usage.means == {}
-
-
-def test_allocator_that_rejects_the_event_keeps_working():
-    scene = Scene()
-
-    def tell(event):
-        if isinstance(event, PastUsage):
-            raise TypeError("unknown event")
-
-    scene.world.script.tell = tell
-    scene.world.advance(100)
-    assert scene.world.cluster.counters["dropped/allocator-rejects-past-usage"] == 1
-    assert scene.world.grant(scene.framework, scene.agent, "cpus:1")

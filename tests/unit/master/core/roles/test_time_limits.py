@@ -5,7 +5,6 @@ import math
 import pytest
 
 from master.core.roles import policies
-from master.core.state.registry import format_for
 from mesos_py.errors import InvalidValue
 from mesos_py.model.time_limits import limits_in
 from mesos_py.resources import Resources
@@ -41,12 +40,11 @@ def test_each_time_limit_comes_from_the_nearest_role_that_sets_it(world):
 @pytest.mark.parametrize(
     "fields", [{"user_jobs": 0}, {"user_limits": {"gpus": {"value": 2}}}, {"max_time_limit": 60}]
 )
-def test_limits_are_stored_in_registry_format_7(world, fields):
+def test_limits_survive_the_registry_record(world, fields):
     set_role(world, "a", **fields)
 
     policy = world.cluster.policies["a"]
     assert policies.read_role("a", policies.role_record(policy)) == policy
-    assert format_for(world.cluster.registry.keys("")) == 7
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,8 @@ import math
 import pytest
 
 from master.core.state.cluster import Options
-from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.task_states import TASK_ERROR, TASK_KILLING, TASK_RUNNING
-from mesos_py.model.task_units import MIN_READY_LABEL, NEED_LABEL, PRIORITY_LABEL, UnitLabels
+from mesos_py.model.task_units import MIN_READY_LABEL, PRIORITY_LABEL, UnitLabels
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
 
@@ -153,15 +152,6 @@ def test_new_master_knows_a_tasks_unit_and_deadline_before_its_scheduler_returns
     assert (after.unit, after.ready) == (UNIT, True)
     assert after.until_s == pytest.approx(before.until_s)
     successor.check()
-
-
-@pytest.mark.parametrize(
-    ("pairs", "service"),
-    [({JOB_LABEL: "db"}, "db"), ({JOB_LABEL: "db", NEED_LABEL: "db"}, ""), ({}, "")],
-    ids=["job of 0.3.0", "batch job", "no job"],
-)
-def test_task_of_a_job_without_unit_labels_counts_as_a_service(world, pairs, service):
-    assert returned(world, labels=labels(pairs)).unit.service == service
 
 
 def test_service_instance_is_ready_only_while_it_runs_and_passes_its_health_check(world):
