@@ -51,14 +51,11 @@ def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
         assert_retains(json.loads(found.body), json.loads(text))
 
 
-def test_stored_services_get_service_ports_and_at_least_format_3(world, stored):
+def test_stored_services_get_service_ports_and_the_current_format(world):
     world.run_for(1)
 
     assert world.app("shop/web")["container"]["portMappings"][0]["servicePort"] == 80
-    assert (
-        world.shell.records["jobs/format"]
-        == max("3", stored["records"]["jobs/format"], key=int).encode()
-    )
+    assert world.shell.records["jobs/format"] == str(FORMAT).encode()
 
 
 def test_stored_jobs_resume_with_their_secrets_and_progress(world):

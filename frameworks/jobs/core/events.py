@@ -178,12 +178,9 @@ def _track_loans(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
 
 
 def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
-    """Return a terminal status with the real cause of a kill, such as a timeout or an eviction."""
+    """Return a terminal status with the real cause of a kill, such as a timeout."""
     if outcomes.is_overdue(status):
         return _TIMED_OUT
-    if attempt.evicted and status.state == states.TASK_KILLED:
-        reason, text = TaskStatus.REASON_CONTAINER_PREEMPTED, f"Evicted for {attempt.evicted!r}"
-        return TaskStatus(state=states.TASK_KILLED, reason=reason, message=text)
     if status.state != states.TASK_KILLED or attempt.stopping or not outcomes.is_fault(status):
         return status
     if attempt.overdue_s <= s.now.wall_s:

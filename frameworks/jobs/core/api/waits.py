@@ -110,10 +110,8 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
     if is_starved and (split := ranks.describe_split(s, job.current, job.inherited)):
         yield Wait(0, [], split)
     if job.type == SYSTEM and job.matching_agents == 0 and not job.stopped:
-        task = job.spec.task
-        needs = [task.runtime.description] if task.runtime else []
-        needs += (f"support for {each}" for each in task.features)
-        having = f" with {' and '.join(needs)}" if needs else ""
+        runtime = job.spec.task.runtime
+        having = f" with {runtime.description}" if runtime else ""
         yield Wait(0, [], f"no active agent{having} matches the job's role, require and avoid")
     for retry in job.retries.values():
         if retry.due_s > s.now_s:

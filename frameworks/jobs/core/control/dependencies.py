@@ -148,10 +148,9 @@ def _deploying_parents(s: State, job: Job) -> Iterator[Job]:
     """Yield the unfinished apps in earlier steps of the job's Marathon deployment."""
     own = job.update
     assert own is not None
-    # A deployment that was started by release 0.3.0 has no steps, so use `after` instead.
-    for other in s.jobs.values() if own.step else matching(s, job.current, job.spec.after):
+    for other in s.jobs.values() if own.step > 0 else ():
         update = other.update
-        if update is None or update.deployment != own.deployment or 0 < own.step <= update.step:
+        if update is None or update.deployment != own.deployment or own.step <= update.step:
             continue
         if update.step < 0 or (not other.stopped and (update.active or update.state == "failed")):
             yield other

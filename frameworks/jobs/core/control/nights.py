@@ -43,14 +43,8 @@ class Result(NamedTuple):
     @property
     def time_s(self) -> float:
         """The run's scheduled time, which identifies the period that the result belongs to."""
-        if self.run.scheduled_s is None and self.job.current.parents:
-            # Release 0.3.0 stored no scheduled time for the runs of dependent jobs. Take the time
-            # from the run that probably triggered this run: the last earlier run of a job in
-            # `sources`.
-            runs = (run for each in self.sources for run in each.runs.values() if not run.times)
-            before = (run for run in runs if run.start_s <= self.run.start_s)
-            return _time_of(max(before, key=lambda run: run.start_s, default=self.run))
-        return _time_of(self.run)
+        run = self.run
+        return float(int(run.start_s)) if run.scheduled_s is None else run.scheduled_s
 
     @property
     def period_s(self) -> float:
@@ -72,10 +66,6 @@ class Result(NamedTuple):
         """
         found = (last_time_s(each, self.time_s) for each in self.sources)
         return max((each for each in found if each is not None), default=self.time_s)
-
-
-def _time_of(run: Run) -> float:
-    return float(int(run.start_s)) if run.scheduled_s is None else run.scheduled_s
 
 
 def time_text(time_s: float) -> str:

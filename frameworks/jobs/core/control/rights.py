@@ -29,8 +29,7 @@ def require_launch(caller: Caller, version: Version) -> None:
     except Forbidden as error:
         if version.role != "*":
             raise
-        # The job probably got the role "*" because it sets no role. Add a hint, because identities
-        # that release 0.2.0 issued have no default role.
+        # The job probably got the role "*" because it sets no role.
         hint = "set the job's role, or get a default role by having the identity issued again"
         raise Forbidden(f"{error.message}; {hint}", **error.fields) from None
     caller.require(Action.WATCH_CELL_STATE, version.role)

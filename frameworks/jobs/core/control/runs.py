@@ -32,8 +32,6 @@ MAX_ACTIVE_RUNS: Final = 10
 # No new index starts while this many indices wait for a retry. This limits the retry records.
 MAX_RETRYING: Final = 1000
 MAX_FAILED_RANGES: Final = 1000
-# How long an agent may take to kill a task after the task's timeout and grace period have expired.
-_AGENT_KILL_S: Final = 60.0
 
 
 def add(s: State, job: Job, state: str, cause: str) -> Run:
@@ -124,7 +122,6 @@ def reconcile(s: State, job: Job) -> None:
     for attempt in leftovers:
         attempts.stop(s, job, attempt, "its run was stopped")
     attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run not in active])
-    _kill_overdue(s, job)
     live = Counter(each.run for each in job.attempts.values())
     for run in active.values():
         was_held, run.held = run.held, False
@@ -188,21 +185,6 @@ def extend(s: State, job: Job, attempt: Attempt, limit_s: float) -> None:
     attempt.extended_s = limit_s
     s.save(job, attempt)
     s.wake(job)
-
-
-def _kill_overdue(s: State, job: Job) -> None:
-    """Kill attempts that exceed their `timeout`, which older agents do not enforce."""
-    for each in job.attempts.values():
-        if each.kill_sent or each.lost_s or not each.confirmed:
-            continue
-        # Skip a task that appears to be far past its timeout. The agent would have killed such a
-        # task already, so the master's clock is probably ahead.
-        grace_s = job.versions.get(each.version, job.current).spec.kill_grace_s
-        if s.now.wall_s > each.overdue_s + grace_s + _AGENT_KILL_S:
-            continue
-        if attempts.is_due(s, job, each.overdue_s):
-            each.kill_sent = True
-            attempts.kill(s.frameworks[each.framework_id], each.task_id, each.agent_id)
 
 
 def _plan(s: State, job: Job, run: Run, live: int) -> None:

@@ -92,6 +92,4 @@ def prepare(s: State, job: Job, attempt: Attempt, version: Version, room: Room) 
 
 def _is_supported(attempt: Attempt, version: Version, room: Room) -> bool:
     agent = room.view.agents.get(attempt.agent_id)
-    if agent is None or room.exclusion(version.spec.task, agent):
-        return False
-    return successors.FEATURE in agent.info.task_features
+    return agent is not None and not room.exclusion(version.spec.task, agent)

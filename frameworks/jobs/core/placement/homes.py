@@ -41,7 +41,7 @@ class Homes:
     def _last_site(self, index: int) -> volumes.Site:
         """Return where an instance without a record last ran, if that agent can still take it.
 
-        There is no record if the volume used to be a cache, or if 0.4.0 stopped the service.
+        There is no record if the volume used to be a cache.
         """
         job, room = naming.job_of(self._s, self._version), self._room
         ended = (each for each in reversed(job.ended if job else []) if each["index"] == index)

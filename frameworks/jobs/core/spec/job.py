@@ -333,7 +333,6 @@ def _update(value: object, kind: str, task: TaskSpec) -> UpdatePolicy:
         )
         fields.refuse(given, filter(given.get, ("surge", "canary")), reason, "update.")
     if task.named_volumes:
-        # The old task must stop before its successor opens the data. Releases up to 0.4.0 accepted
-        # a surge here, so `apply` warns of it instead of refusing the job.
+        # The old task must stop before its successor opens the data. `apply` warns of a surge.
         return replace(policy, surge=0, unavailable=max(1, policy.unavailable))
     return policy

@@ -11,7 +11,6 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.spec.files import Files, has_venv, parse_files, parse_outputs
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import (
-    RESTART_AFTER_S,
     Health,
     Port,
     parse_health,
@@ -71,27 +70,6 @@ class TaskSpec:
     has_terminal: bool
     has_venv: bool
     outputs: tuple[str, ...]
-    # Excluded from equality, so that changing how tasks are stopped does not restart tasks.
-    has_preemption_signal: bool = field(compare=False)
-    has_kill_mode: bool = field(compare=False)
-
-    @cached_property
-    def features(self) -> tuple[str, ...]:
-        """The entries of `AgentInfo.task_features` that an agent needs for this task."""
-        used = {
-            "setup": self.setup,
-            "sidecars": self.sidecars,
-            "templates": self.templates,
-            "preemption_signal": self.has_preemption_signal,
-            "kill_mode": self.has_kill_mode,
-            "terminal": self.has_terminal,
-            "venv": self.has_venv,
-            "outputs": self.outputs,
-            "health.host": self.health and self.health.check.host_header,
-            "health.restart_after": self.health and self.health.restart_after_s != RESTART_AFTER_S,
-            "sidecars.before": any(each.before for each in self.sidecars),
-        }
-        return tuple(name for name, value in used.items() if value)
 
     @cached_property
     def runtime(self) -> Runtime | None:
@@ -172,8 +150,6 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         has_terminal=fields.boolean("terminal", job.get("terminal", False)),
         has_venv=has_venv(job),
         outputs=parse_outputs(job),
-        has_preemption_signal="preemption_signal" in job,
-        has_kill_mode="kill_mode" in job,
     )
 
 

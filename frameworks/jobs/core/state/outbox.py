@@ -32,7 +32,7 @@ class Notification:
     body: str
     channel: str = ""
     address: str = ""
-    number: int = field(default=0, metadata={"format": 11})
+    number: int = 0
     tries: int = 0
     due_s: float = field(default=-math.inf, init=False)
 

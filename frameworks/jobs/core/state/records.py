@@ -23,9 +23,6 @@ from mesos_py.scheduler.avoidance import NO_AGENTS, Avoidance
 from mesos_py.security.authorization.authorizer import Authorizer
 
 ACTIVE_UPDATES: Final = ("waiting", "canary", "awaiting_promotion", "rolling", "rolling_back")
-# Marks a field that was added in storage format 5. The field needs a plain `default`, and is not
-# written while it has that value.
-FORMAT_5: Final = {"format": 5}
 
 
 def short_name(name: str) -> str:
@@ -98,11 +95,11 @@ class Version:
     # The dependencies in `after` that delay this job but never trigger a run. For a service, these
     # are batch jobs. For a batch job, these are services. The names are stored so that a deleted
     # service is not mistaken for a parent that triggers runs.
-    gates: Sequence[str] = field(default=(), metadata=FORMAT_5)
+    gates: Sequence[str] = ()
     # For each template, the jobs that it reads, and whether each must have a ready endpoint.
-    template_jobs: Sequence[dict[str, bool]] = field(default=(), metadata=FORMAT_5)
+    template_jobs: Sequence[dict[str, bool]] = ()
     # For each of the `secret_files` that is stored as a separate record, the record's key, by path.
-    shared_files: dict[str, str] | None = field(default=None, metadata=FORMAT_5)
+    shared_files: dict[str, str] | None = None
     # The ACLs against which the owner's right to launch was last checked, and the error message if
     # the right was denied.
     checked_by: Authorizer | None = field(default=None, init=False)
@@ -250,21 +247,18 @@ class Attempt:
     # Whether the agent has begun to kill the task.
     dying: bool = False
     lost_s: float = 0.0
-    # The name of the service for which this batch task is being evicted. Only release 0.3.0 set
-    # this field. The field is still read, in case an eviction was in progress during the upgrade.
-    evicted: str = ""
     # The Unix time at which the task's `timeout` expires if the task never lends its CPUs.
     deadline_s: float | None = None
     # Whether the task must be replaced because the output of a template has changed.
-    outdated: bool = field(default=False, metadata=FORMAT_5)
+    outdated: bool = False
     # The failure message and cause that were set through the submission's "note" action.
     # For a service, `note` says why the scheduler is killing an unhealthy instance.
-    note: str = field(default="", metadata=FORMAT_5)
-    note_cause: str = field(default="", metadata={"format": 6})
+    note: str = ""
+    note_cause: str = ""
     # The time limit that replaces the job's `timeout` after an extension, or 0.
-    extended_s: float = field(default=0.0, metadata={"format": 8})
+    extended_s: float = 0.0
     # Whether the task has moved to its revision in place, and may still lack the edited templates.
-    is_reloading: bool = field(default=False, metadata={"format": 13})
+    is_reloading: bool = False
     has_reloaded: bool = field(default=False, init=False)
     preparation: Preparation | None = field(default=None, init=False)
     # Whether the run has counted this attempt as a success or a failure.
@@ -394,27 +388,27 @@ class Run:
     not_before_s: float = 0.0
     # Whether the run must wait until its parent jobs have succeeded, even though the parents did
     # not trigger the run. This can apply to a run from `job start`, for example.
-    needs_parents: bool = field(default=False, metadata=FORMAT_5)
+    needs_parents: bool = False
     # Whether the run is for a different schedule period than the job's last result. Such a run may
     # overwrite that result.
-    backfill: bool = field(default=False, metadata=FORMAT_5)
+    backfill: bool = False
     # Whether the run started while the clock was hours ahead. Its scheduled time may run again.
-    premature: bool = field(default=False, metadata=FORMAT_5)
+    premature: bool = False
     # The first image digest that a task of the run reported, to which later tasks are pinned.
-    image_digest: str = field(default="", metadata=FORMAT_5)
+    image_digest: str = ""
     # Three packed `index_sets`. `selection` has the indices to run, or is None for all. `unlisted`
     # has the failed indices that `failed_indices` omits. `cancelled` has the indices that were
     # cancelled, or were unfinished when the run ended.
-    selection: str | None = field(default=None, metadata=FORMAT_5)
-    unlisted: str = field(default="", metadata=FORMAT_5)
-    cancelled: str = field(default="", metadata=FORMAT_5)
+    selection: str | None = None
+    unlisted: str = ""
+    cancelled: str = ""
     # For a submitted gang: the `Result.usage` of the members that have ended since its last start.
-    usage: Sequence[float] = field(default=(), metadata={"format": 10})
-    gpu_usage: Sequence[float] = field(default=(), metadata={"format": 11})
+    usage: Sequence[float] = ()
+    gpu_usage: Sequence[float] = ()
     # Why an agent may remove the outputs of some tasks early.
-    outputs_warning: str = field(default="", metadata={"format": 12})
+    outputs_warning: str = ""
     # For each event, when the owner was last notified, and of which time limit.
-    notified: dict[str, list[float]] | None = field(default=None, metadata={"format": 11})
+    notified: dict[str, list[float]] | None = None
     submission: Submission | None = field(default=None, init=False)
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)
@@ -481,7 +475,7 @@ class Update:
     deployment: str = ""
     origin: int = 0
     # The update's step in its Marathon deployment. Lower steps go first. Step -1 deletes the job.
-    step: int = field(default=0, metadata=FORMAT_5)
+    step: int = 0
     # The indices at which a Marathon app without a health check has exited with code 0.
     finished: set[int] = field(default_factory=set, init=False)
     # The highest number of stable new instances so far, and when the update last made progress.
@@ -579,13 +573,13 @@ class Job:
     # The service's most recent failed task.
     last_failure: dict[str, Any] | None = None
     # The owner of each deleted job that this job refers to, by name. See `naming.release`.
-    bound_owners: dict[str, str] | None = field(default=None, metadata={"format": 9})
+    bound_owners: dict[str, str] | None = None
     # As `Run.notified`, for a job that has no runs.
-    notified: dict[str, list[float]] | None = field(default=None, metadata={"format": 11})
+    notified: dict[str, list[float]] | None = None
     # Why the latest notification was not sent.
-    undelivered: str = field(default="", metadata={"format": 11})
+    undelivered: str = ""
     # How many candidates for the service's IP address belonged to other jobs.
-    address_clashes: int = field(default=0, metadata={"format": 13})
+    address_clashes: int = 0
     # Versions and runs are in ascending order.
     versions: dict[int, Version] = field(default_factory=dict, init=False)
     runs: dict[int, Run] = field(default_factory=dict, init=False)

@@ -9,7 +9,6 @@ import json
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 REWIND_KEY: Final = "jobs/rewind"
 HELD: Final = "jobs/held/"
 
@@ -25,10 +24,7 @@ UNKNOWN_RESULT: Final = "the result is unknown, because the registry was restore
 
 
 class Orphan(NamedTuple):
-    """A running task that the registry has no record of.
-
-    Tasks that release 0.3.0 launched have no revision and no port names.
-    """
+    """A running task that the registry has no record of."""
 
     task_id: str
     framework_id: str

@@ -12,7 +12,6 @@ from frameworks.jobs.core.spec.task import TaskSpec
 from mesos_py.builders.volumes import volumes_in
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime
-from mesos_py.model.task_features import missing_feature, remedy_for
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import for_role, usable
@@ -30,14 +29,6 @@ def drain_deadline_s(agent: CellAgent | None) -> float:
     return math.inf if agent is None or agent.drain_deadline_s is None else agent.drain_deadline_s
 
 
-def _missing_support(task: TaskSpec, agent: AgentInfo) -> str:
-    if task.runtime and lacks_runtime(agent, task.runtime):
-        return f"no {task.runtime.description}"
-    if task.features and (feature := missing_feature(agent, task.features)):
-        return f"no support for {feature} ({remedy_for(feature)})"
-    return ""
-
-
 class Room:
     """The free resources that a role can use on each agent in a snapshot of the cluster."""
 
@@ -48,7 +39,7 @@ class Room:
         self._free: dict[str, Resources] = {}
         self._fitting: dict[Resources, list[CellAgent]] = {}
         self._attributes: dict[str, tuple[AgentInfo, Mapping[str, str]]] = {}
-        self._lacking: dict[tuple[Runtime | None, tuple[str, ...]], bool] = {}
+        self._lacking: dict[Runtime, bool] = {}
         if previous is not None and len(previous._attributes) <= len(view.agents):
             self._attributes = previous._attributes
         for commit in commits:
@@ -81,17 +72,17 @@ class Room:
 
     def exclusion(self, task: TaskSpec, agent: CellAgent) -> str:
         """Return why an agent's features or attributes rule out a task, or an empty string."""
-        if reason := _missing_support(task, agent.info):
-            return reason
+        if task.runtime and lacks_runtime(agent.info, task.runtime):
+            return f"no {task.runtime.description}"
         return task.rules.mismatch(self.attributes(agent)) if task.rules else ""
 
     def is_confined_by_image(self, task: TaskSpec) -> bool:
-        """Return whether any agent lacks the image runtime or a feature that a task needs."""
-        if not any(needs := (task.runtime, task.features)):
+        """Return whether any agent lacks the image runtime that a task needs."""
+        if (runtime := task.runtime) is None:
             return False
-        if needs not in self._lacking:
-            self._lacking[needs] = any(_missing_support(task, each.info) for each in self.view)
-        return self._lacking[needs]
+        if runtime not in self._lacking:
+            self._lacking[runtime] = any(lacks_runtime(each.info, runtime) for each in self.view)
+        return self._lacking[runtime]
 
     def total(self, agent: CellAgent) -> Resources:
         """Return the resources that the role could use if the agent were idle."""

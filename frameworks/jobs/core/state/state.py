@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from frameworks.jobs.core.spec.files import DIGEST_FIELD
-from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state import migrate, store
 from frameworks.jobs.core.state.addresses import Addresses
 from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.framework import Framework
@@ -104,8 +104,12 @@ class State:
         copy_id: str = "",
     ) -> None:
         self.policy, self.new_id, self.now = policy, new_id, now
-        self.jobs = {job.name: job for job in store.load_jobs(records)}
         self.journal = store.Journal(records)
+        converted = migrate.changes(records)
+        for key, record in converted.items():
+            self.journal.write(key, record)
+        records = {**records, **converted}
+        self.jobs = {job.name: job for job in store.load_jobs(records)}
         self.ledger = Ledger(records, self.journal, self.jobs)
         self.files = SharedFiles(records, self.journal, self.ledger.active, self.jobs.values())
         self.outbox = Outbox(records, self.journal)

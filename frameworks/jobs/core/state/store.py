@@ -10,33 +10,14 @@ from functools import cache
 from typing import Any, Final, TypeAlias
 
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
-from frameworks.jobs.core.state.submission import Submission
-from mesos_py.builders.containers import is_cache
 from mesos_py.errors import InvalidValue
 
-FORMAT: Final = 13
-# Records are written in the oldest storage format that can represent them, so that release 0.3.0
-# can read them until a job uses a newer feature. Each new dataclass field declares its format in
-# its `metadata`.
-_LOWEST_WRITTEN_FORMAT: Final = 3
-_JOB_FILE_FORMATS: Final = {
-    **dict.fromkeys(("priority", "preemptible", "pausable", "gang.same", "gang.prefer_same"), 4),
-    **dict.fromkeys(("kill_signal", "timeout_notice", "wait_for_dependents", "max_failures"), 5),
-    **dict.fromkeys(("rlimits", "files", "templates", "expand_variables", "setup", "sidecars"), 5),
-    **dict.fromkeys(("backoff", "volume.size", "health.follow_redirects"), 5),
-    **dict.fromkeys(("rerun", "preemption_signal"), 5),
-    "kill_mode": 7,
-    "interactive": 8,
-    "terminal": 9,
-    "notify": 11,
-    **dict.fromkeys(("project", "venv", "outputs"), 12),
-    **dict.fromkeys(("health.host", "health.restart_after"), 13),
-}
+# See migrate.py.
+FORMAT: Final = 14
 FORMAT_KEY: Final = "jobs/format"
 JOB: Final = "jobs/job/"
 FRAMEWORK: Final = "jobs/framework/"
 STALE: Final = "jobs/stale/"
-# Older releases ignore these keys, and kill such a task if it returns.
 ABANDONED: Final = "jobs/abandoned/"
 NOTIFICATION: Final = "jobs/notification/"
 UPLOAD: Final = "jobs/upload/"
@@ -96,11 +77,7 @@ def encode(record: object) -> bytes:
 
 
 def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
-    """Decode all jobs. Raises InvalidValue for an unsupported format or a corrupt record."""
-    # Older formats need no conversion, because later formats only added fields.
-    if (found := records.get(FORMAT_KEY, encode(FORMAT))) not in map(encode, range(1, FORMAT + 1)):
-        reason = f"this release reads formats up to {FORMAT}; upgrade the master"
-        raise InvalidValue(FORMAT_KEY, found.decode(errors="replace"), reason)
+    """Decode all jobs from records in the current format. Raises InvalidValue."""
     jobs: dict[str, Job] = {}
     shared_file = cache(lambda key: records[key].decode())
     for key in sorted(key for key in records if key.startswith(JOB)):
@@ -122,9 +99,6 @@ def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
 def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
     match kind:
         case "attempt":
-            # Release 0.3.0 stored an eviction's grace period. Drop the field, because the task's
-            # agent already has the value.
-            values.pop("grace_s", None)
             job.attempts[values["task_id"]] = Attempt(**values)
         case "retry":
             retry = Retry(**values)
@@ -135,50 +109,6 @@ def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
             job.versions[values["number"]] = Version(**values)
         case _:
             job.update = Update(**values)
-
-
-@cache
-def _newer_fields(kind: Any) -> list[dataclasses.Field[Any]]:
-    known = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
-    return [each for each in known if "format" in each.metadata]
-
-
-def _format_of(record: object) -> int:
-    kind: type = type(record)
-    used: list[int] = [
-        each.metadata["format"]
-        for each in _newer_fields(kind)
-        if getattr(record, each.name) != each.default
-    ]
-    if isinstance(record, Submission):
-        used.append(5)
-    if isinstance(record, Job) and "@" in record.name:
-        used.append(9)
-    if isinstance(record, Version):
-        used += [9 for name in record.references if "@" in name]
-        for key, value in record.document.items():
-            inner = [f"{key}.{each}" for each in value] if isinstance(value, dict) else []
-            used += [_JOB_FILE_FORMATS.get(name, 0) for name in (key, *inner)]
-        if _has_newer_container(record):
-            used.append(5)
-        has_cache = any(map(is_cache, record.document.get("mounts", ())))
-        if has_cache or isinstance(record.document.get("volume"), list):
-            used.append(7)
-        used += [13 for each in record.document.get("sidecars", ()) if "before" in each]
-        used += [11] * isinstance(record.document.get("gpus"), str)
-    return max([_LOWEST_WRITTEN_FORMAT, *used])
-
-
-def _has_newer_container(version: Version) -> bool:
-    """Return whether a job has container settings that release 0.3.0 cannot parse.
-
-    These settings are named volumes, and `ulimit` on runc.
-    """
-    if "image" not in version.document or (container := version.spec.task.container) is None:
-        return False
-    on_runc = container.type == container.MESOS
-    has_ulimit = on_runc and any(each.key == "ulimit" for each in container.docker.parameters)
-    return has_ulimit or any(each.HasField("source") for each in container.volumes)
 
 
 class Journal:
@@ -200,7 +130,7 @@ class Journal:
         self._group: dict[str, object] = {}
         self._writes: list[Write] = []
         self._last_bytes = 0
-        self._format = int(records.get(FORMAT_KEY, b"0"))
+        self._has_format = FORMAT_KEY in records
         for key, value in records.items():
             self._resize(key, value)
 
@@ -230,9 +160,9 @@ class Journal:
         """
         if not self._group:
             return
-        if (needed := max(map(_format_of, self._group.values()))) > self._format:
-            self._format = needed
-            self.put(FORMAT_KEY, needed)
+        if not self._has_format:
+            self._has_format = True
+            self.put(FORMAT_KEY, FORMAT)
         group = {key: None if each is None else encode(each) for key, each in self._group.items()}
         self._group.clear()
         self.changes += 1

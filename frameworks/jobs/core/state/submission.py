@@ -37,9 +37,9 @@ class Result:
     restarts: int = 0
     message: str = ""
     # The peak memory in bytes, and the user and system CPU seconds. Empty if unknown.
-    usage: Sequence[float] = field(default=(), metadata={"format": 10})
+    usage: Sequence[float] = ()
     # The peak memory of a GPU in bytes, and the measured and the busy GPU seconds.
-    gpu_usage: Sequence[float] = field(default=(), metadata={"format": 11})
+    gpu_usage: Sequence[float] = ()
 
 
 @dataclass(eq=False, slots=True)
@@ -85,17 +85,17 @@ class Submission:
     message: str = ""
     # Whether no task may start until a release, the time before which no task starts, and when the
     # submission was moved to the front of its owner's queue.
-    is_held: bool = field(default=False, metadata={"format": 8})
-    start_at_s: float = field(default=0.0, metadata={"format": 8})
-    front_s: float = field(default=0.0, metadata={"format": 8})
+    is_held: bool = False
+    start_at_s: float = 0.0
+    front_s: float = 0.0
     # Among the owner's waiting submissions of one priority, a lower value goes first.
-    nice: int = field(default=0, metadata={"format": 10})
+    nice: int = 0
     # The submission waits until fewer than `name_limit` of the owner's earlier submissions with its
     # name are active. Only those from number `name_limit_from` count. Cleared once that is so.
-    name_limit: int = field(default=0, metadata={"format": 10})
-    name_limit_from: int = field(default=0, metadata={"format": 10})
+    name_limit: int = 0
+    name_limit_from: int = 0
     # As in `Run`. The outputs outlive the job and its runs.
-    outputs_warning: str = field(default="", metadata={"format": 12})
+    outputs_warning: str = ""
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)

@@ -12,7 +12,6 @@ from typing import Final
 from frameworks.jobs.core.state import store
 from mesos_py.errors import InvalidValue
 
-# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 VOLUME: Final = "jobs/volume/"
 
 
@@ -41,7 +40,7 @@ class Location:
     size_mb: float = 0.0
     label: str = ""
     used: bool = False
-    shares_host: bool = field(default=False, metadata={"format": 7})
+    shares_host: bool = False
     is_first_claim: bool = field(default=False, init=False)
 
     @property

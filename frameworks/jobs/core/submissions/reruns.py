@@ -34,7 +34,7 @@ def unsuccessful(job: Job, run: Run) -> int:
     if run.end_s is not None:
         found, expected = found | run.fresh_set(), run.instances - run.succeeded
     if found.bit_count() != expected:
-        raise Conflict(f"run {run.number}: an earlier release did not record which indices failed")
+        raise Conflict(f"run {run.number}: its record does not say which indices failed")
     return found
 
 

@@ -19,7 +19,6 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.errors import InvalidValue, TooLarge
 
-# Older mesos-py releases ignore these keys, so the keys need no new storage format version.
 PREFIX: Final = "jobs/group/"
 # Each limit applies to one owner.
 MAX_GROUPS: Final = 500

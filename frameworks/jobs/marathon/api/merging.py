@@ -8,7 +8,7 @@ from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.marathon.api import definitions
 from frameworks.jobs.marathon.api.calls import Call, Json, invalid
-from frameworks.jobs.marathon.convert.apps import BACKOFF_FIELDS, check_job, job_of, read_app
+from frameworks.jobs.marathon.convert.apps import check_job, job_of, read_app
 from frameworks.jobs.marathon.convert.report import Report
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -35,10 +35,6 @@ def apply_body(call: Call, job: Job | None, given: Json, *, partial: bool) -> Js
     )
     if job is not None:
         before = job_of(read_app(old, known), known)
-        if job.current.annotations.keys() & BACKOFF_FIELDS:
-            # Release 0.3.0 stored the backoff fields without applying them. Treat the backoff as
-            # changed, so that it is applied now.
-            del before["backoff"]
         document = _rebased(job.current.document, before, document, proportional)
         _keep_volume(job, document, report)
         if job.stopped:

@@ -45,7 +45,6 @@ READ_ONLY: Final = frozenset(
     }
 )
 NO_PODS: Final = "pods are not converted; write a job file with sidecars, or one app per container"
-BACKOFF_FIELDS: Final = ("backoffSeconds", "backoffFactor", "maxLaunchDelaySeconds")
 # Marathon extracts an entry of `uris` only if it has one of these suffixes.
 _ARCHIVES: Final = (".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip")
 # The default values of `expungeAfterSeconds` in Marathon 1.4.
