@@ -37,6 +37,11 @@ def world(stored):
 
 
 def test_stored_jobs_are_reported_as_when_they_were_written(world, stored):
+    child = stored["replies"]["/jobs/child"]
+    for run in (child["last_run"], *child["runs"]):
+        if run["scheduled_time"] is None:
+            # The migration gives a dependent run the time of its trigger, as the scheduler does.
+            run["scheduled_time"] = int(stored["replies"]["/jobs/array"]["runs"][0]["start_time"])
     for path, reply in stored["replies"].items():
         assert_retains(world.shell.peek(path), reply)
     for path, reply in stored.get("marathon", {}).items():
