@@ -34,7 +34,7 @@ from mesos_py.security.directory.names import (
     checked_master,
     checked_name,
 )
-from mesos_py.security.directory.state import FORMAT, State
+from mesos_py.security.directory.state import State
 from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE
 from mesos_py.security.joining import members
@@ -242,10 +242,9 @@ class Authority:
     def set_admission(self, new: admission.Admission) -> None:
         """Replace the policy's settings for Unix logins."""
         with self.editing_acls() as acls:
-            if not (state := self.ca.state()).master_ids:
+            if not self.ca.state().master_ids:
                 reason = "is not from `mesos-py setup`, so its masters cannot sign for accounts"
                 raise InvalidValue("directory", str(self.directory), reason)
-            self.ca.save(state._replace(version=FORMAT))
             acls[admission.KEY] = new.as_json()
 
     def authorizer(self) -> Authorizer:

@@ -97,8 +97,7 @@ def _rule(field: str, entry: object, key: str, action: Action | None) -> Rule:
     objects = _entity(field, content[key])
     if objects.values is None:
         return Rule(principals, objects)
-    # Tolerate a list of objects for prune_images, because release 0.2.0 accepted one. Such a rule
-    # matches no call.
+    # Stored policies may list objects for prune_images. Such a rule matches no call.
     if action in IMPLICIT and action is not Action.PRUNE_IMAGES:
         raise InvalidValue(field, content[key], 'must be {"type": "ANY"} or {"type": "NONE"}')
     for value in sorted(objects.values):

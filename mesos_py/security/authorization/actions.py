@@ -82,7 +82,7 @@ _KEYS: Final = {
 OBJECT_KEY: Final = {Action(name): key for key, names in _KEYS.items() for name in names.split()}
 
 # The actions that a principal needs to count as an administrator. prune_images is excluded, because
-# policies written by 0.2.0 do not grant it.
+# not every stored policy grants it to its administrator.
 ADMINISTRATIVE: Final = tuple(action for action in Action if action is not Action.PRUNE_IMAGES)
 
 # The actions that a rule can grant to a Unix account, beyond its rights as a tenant.

@@ -1,10 +1,4 @@
-"""Read and write `ca/state.json`, which records the security directory's format version.
-
-Version 1 directories lack the file. Version 3 adds `master_ids`, and is written only for a
-directory from `setup cluster`. Version 4 marks such a directory whose policy began with
-`public_queue`, which older releases cannot parse. Version 5 adds `aliases`, and is written only
-once the masters have had an alias or the policy has had `logins`.
-"""
+"""Read and write `ca/state.json`, which records the security directory's format version."""
 
 from __future__ import annotations
 
@@ -20,11 +14,10 @@ from mesos_py.config import fields, textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.security.defaults import check_master
+from mesos_py.security.directory import migrate
 from mesos_py.security.directory.names import checked_host
 
 FILE: Final = "state.json"
-FORMAT: Final = 5
-_DEFAULT_FORMAT: Final = 4
 MAX_SERVER_ID: Final = 255
 
 
@@ -49,8 +42,6 @@ class State(NamedTuple):
     complete: bool = True
     # The ZooKeeper server ID of each master's host. Empty in a directory from `security init`.
     master_ids: Mapping[str, int] = MappingProxyType({})
-    # The format to write if there are `master_ids`. An existing directory keeps its format.
-    version: int = _DEFAULT_FORMAT
     # Further names in the certificate of every master.
     aliases: tuple[str, ...] = ()
 
@@ -66,10 +57,9 @@ def read_state(path: Path) -> State:
     source = str(path)
     text = textfiles.read_text("directory", path)
     content = textfiles.parse_strict_json("directory", text, source=source)
-    version = pop_format(source, content, FORMAT)
-    added = (key for key, since in (("master_ids", 3), ("aliases", 5)) if version >= since)
-    keys = ("master", "revoked", "stage", "complete", *added)
-    content = fields.json_object(source, content, keys, keys)
+    version = pop_format(source, content, migrate.FORMAT)
+    content = migrate.converted(dict(fields.json_object(source, content)), version)
+    content = fields.json_object(source, content, State._fields, State._fields)
     if master := fields.string(f"{source}: master", content["master"]):
         check_master(f"{source}: master", master)
     field = f"{source}: revoked"
@@ -79,15 +69,14 @@ def read_state(path: Path) -> State:
         raise InvalidValue(f"{source}: stage", stage, f"must be null or one of {', '.join(Stage)}")
     if not isinstance(complete, bool):
         raise InvalidValue(f"{source}: complete", complete, "must be true or false")
-    master_ids = parse_master_ids(f"{source}: master_ids", content.get("master_ids", {}))
+    master_ids = parse_master_ids(f"{source}: master_ids", content["master_ids"])
     return State(
         master,
         revoked,
         stage and Stage(stage),
         complete,
         master_ids,
-        version if master_ids else _DEFAULT_FORMAT,
-        parse_hosts(f"{source}: aliases", content.get("aliases", [])),
+        parse_hosts(f"{source}: aliases", content["aliases"]),
     )
 
 
@@ -106,13 +95,6 @@ def parse_master_ids(field: str, value: object) -> dict[str, int]:
 
 def write_state(path: Path, state: State) -> None:
     """Replace `state.json` atomically."""
-    content = {FORMAT_KEY: state.version, **state._asdict()}
-    del content["version"]
-    if state.aliases:
-        content[FORMAT_KEY] = FORMAT
-    elif state.version < 5:
-        del content["aliases"]
-    if not state.master_ids:
-        del content["master_ids"]
-        content[FORMAT_KEY] = 2
+    migrate.back_up(path)
+    content = {FORMAT_KEY: migrate.FORMAT, **state._asdict(), "master_ids": dict(state.master_ids)}
     write_durably(path, (json.dumps(content, indent=2) + "\n").encode())

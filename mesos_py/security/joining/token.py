@@ -1,8 +1,7 @@
 """The join token: what a new host needs in order to find, trust and join a cluster. No I/O.
 
 The text is `mesos-py-join-1.`, followed by compressed JSON in URL-safe Base64. The checksum of the
-compression detects a truncated or mistyped copy. Format 2 adds `aliases` and `survivors`. A token
-with neither is written in format 1, which release 0.4.0 can read.
+compression detects a truncated or mistyped copy. Format 1 lacks `aliases` and `survivors`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,6 @@ from mesos_py.security.directory.state import parse_hosts, parse_master_ids
 
 PREFIX: Final = "mesos-py-join-"
 FORMAT: Final = 2
-_ADDED_IN_2: Final = ("aliases", "survivors")
 _MAX_BYTES: Final = 16 * 1024 * 1024
 _TEXT: Final = re.compile(rf"{PREFIX}(\d{{1,6}})\.(.*)")
 
@@ -58,10 +56,8 @@ class JoinToken:
 
     def encode(self) -> str:
         """Return the token as one line of text."""
-        content = {k: value for k, value in asdict(self).items() if value or k not in _ADDED_IN_2}
-        version = 1 if content.keys().isdisjoint(_ADDED_IN_2) else FORMAT
-        packed = zlib.compress(json.dumps(content).encode())
-        return f"{PREFIX}{version}.{base64.urlsafe_b64encode(packed).decode()}"
+        packed = zlib.compress(json.dumps(asdict(self)).encode())
+        return f"{PREFIX}{FORMAT}.{base64.urlsafe_b64encode(packed).decode()}"
 
 
 def parse_token(text: str, source: str) -> JoinToken:

@@ -28,7 +28,7 @@ from mesos_py.v1 import security_pb2 as sec
 log = logs.get("security")
 
 CACHE_NAME: Final = "security-policy.json"
-# Format 2 is written only for a revision with Unix accounts.
+# Format 2 added Unix accounts to the revision, so format 1 needs no conversion.
 FORMAT: Final = 2
 
 
@@ -175,8 +175,7 @@ class PolicyKeeper:
         if self._cache is None:
             return
         revision = base64.b64encode(self.revision.SerializeToString()).decode()
-        version = FORMAT if self.revision.accounts else 1
-        content = {FORMAT_KEY: version, "revision": revision, "files": self._seen}
+        content = {FORMAT_KEY: FORMAT, "revision": revision, "files": self._seen}
         try:
             write_durably(self._cache, json.dumps(content).encode(), private=True)
         except OSError as error:

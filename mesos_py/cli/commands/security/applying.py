@@ -236,7 +236,7 @@ def _describe(agents: Sequence[Row]) -> list[str]:
         text = f"agent {agent_name(row['hostname'])} is {row['state']}"
         if row["policy"] is None or row["policy"]["version"] is None:
             if row["state"] == "connected":
-                text += " and reports no policy; upgrade it, or give it --security-dir"
+                text += " and reports no policy; give it --security-dir"
         else:
             text += f" and has policy {policy_text(row)}"
             if row["policy"]["problem"]:

@@ -154,7 +154,7 @@ def _update_ip(master: Daemon, name: str, old_ip: str | None) -> str:
         return detected
     with contextlib.suppress(InvalidValue):
         detected = _own_ip(name)
-        # Release 0.4.0 kept no record of the address that it detected.
+        # Without a record, an address that equals the detected one counts as detected.
         if ip == old_ip == detected and not record.exists():
             return detected
         own = {each.address for device in psutil.net_if_addrs().values() for each in device}

@@ -158,7 +158,7 @@ def _explain_change(directory: Path, kept: Sequence[str]) -> None:
         click.echo("Then run `mesos-py registry restore FILE`, and join each agent again.")
     click.echo(
         f"Send {directory}/USER/defaults.json to each user"
-        + (" with a read-only identity or release 0.4.0." if kept else ".")
+        + (" with a read-only identity." if kept else ".")
     )
 
 

@@ -6,7 +6,7 @@ from mesos_py.cli.commands.security.applying import _describe
 
 
 @pytest.mark.parametrize("state", ["connected", "disconnected", "unreachable", "expected"])
-def test_upgrade_is_advised_only_for_a_connected_agent(state):
+def test_security_directory_is_advised_only_for_a_connected_agent(state):
     [line] = _describe([{"hostname": "gpu1", "state": state, "policy": None}])
     assert line.startswith(f"agent gpu1 is {state}")
-    assert ("upgrade it" in line) == (state == "connected")
+    assert ("give it --security-dir" in line) == (state == "connected")

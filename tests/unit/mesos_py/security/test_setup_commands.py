@@ -119,7 +119,7 @@ def test_replacing_lost_masters_keeps_the_ca_and_policy_but_not_zookeepers_ca(ho
         assert (f"revoke prod masters/{name} --apply" in output) == (name not in kept)
 
 
-def test_aliases_stay_until_removed_and_only_they_need_the_new_token_format(host, tmp_path):
+def test_aliases_stay_until_removed(host):
     for options, aliases in [
         (["--alias=Lab.example.org"], ["lab.example.org"]),
         ([], ["lab.example.org"]),
@@ -129,8 +129,6 @@ def test_aliases_stay_until_removed_and_only_they_need_the_new_token_format(host
         host.setup(*JOIN)
         flags = tomllib.loads((host.etc / "master.conf").read_text())["master"]
         assert flags.get("issuer-aliases") == aliases
-        token = (tmp_path / "prod/127.0.0.1.token").read_text()
-        assert token.startswith(f"mesos-py-join-{2 if aliases else 1}.")
 
 
 @pytest.mark.parametrize("is_chosen", [False, True])
@@ -173,7 +171,7 @@ def test_token_survives_wrapping_and_stays_out_of_errors(host, tmp_path):
     for join, stdin, message in (
         (text, "", "must be a file"),
         ("-", text[:-9], "damaged or incomplete"),
-        ("-", text.replace("join-1", "join-3"), "newer than this release"),
+        ("-", text.replace("join-2", "join-3"), "newer than this release"),
     ):
         with pytest.raises(InvalidValue, match=message) as caught:
             host.setup("agent", "--join", join, input=stdin)
@@ -189,14 +187,16 @@ def test_installation_in_a_home_directory_is_refused():
         Host().require_public("installation", Host().root / "home/ann/venv/bin/mesos-py")
 
 
-def test_only_a_cluster_from_setup_has_format_4_and_gives_tenants_their_own_role(host, tmp_path):
+def test_only_a_cluster_from_setup_has_a_public_queue_and_gives_tenants_their_own_role(
+    host, tmp_path
+):
     Authority.create(tmp_path / "manual", ["m1"])
-    for name, version, role in (("prod", 4, "ann"), ("manual", 2, "*")):
+    for name, role in (("prod", "ann"), ("manual", "*")):
         assert run(["security", "issue", name, "user", "ann", "--run-as=ann"]) == 0
         assert Authority(tmp_path / name).defaults_of("ann").role == role
-        assert json.loads((tmp_path / name / "ca/state.json").read_text())["format"] == version
+        assert json.loads((tmp_path / name / "ca/state.json").read_text())["format"] == 5
         acls = json.loads((tmp_path / name / "policy/acls.json").read_text())
-        assert acls.get("public_queue", False) == (version == 4)
+        assert acls.get("public_queue", False) == (name == "prod")
     assert run(["security", "issue", "prod", "user", "master", "--admin"]) == 2
 
 
