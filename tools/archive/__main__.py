@@ -136,7 +136,8 @@ def _make_relocatable(root: Path) -> None:
     }.items():
         path.write_bytes(path.read_bytes() + (_FILES / f"{name}.append").read_bytes())
     shutil.copy(_FILES / "own-packages-first.pth", packages)
-    shutil.copy(Path(__file__).with_name("check_formats.py"), root / release.CHECK_FORMATS)
+    for script in (root / release.CHECK_FORMATS, root / release.ROLL_BACK):
+        shutil.copy(Path(__file__).with_name(script.name), script)
     _remove(*root.rglob("__pycache__"))
     _remove(*(path for path in root.rglob("*") if not path.exists()))
 

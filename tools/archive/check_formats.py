@@ -1,4 +1,4 @@
-"""Exit with an error if this release cannot read the data of this host's daemons.
+"""Exit with an error if this release cannot read the data of this host's `master` or `agent`.
 
 `mesos-py setup hosts --rollback` runs the older archive's copy of this script as root. The script
 is outside the packages because it needs the master, the agent and the job scheduler, which must not
@@ -51,5 +51,7 @@ def _check_master(master: Daemon) -> None:
 
 
 if __name__ == "__main__":
-    _check_agent(Daemon(Host(), "agent", "root"))
-    _check_master(Daemon(Host(), "master", ACCOUNT))
+    if sys.argv[1] == "agent":
+        _check_agent(Daemon(Host(), "agent", "root"))
+    else:
+        _check_master(Daemon(Host(), "master", ACCOUNT))

@@ -18,10 +18,11 @@ import click
 from mesos_py.base.address import Address
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT
-from mesos_py.errors import Unavailable
+from mesos_py.errors import Refused, Unavailable
 from mesos_py.http import blocking
 from mesos_py.security.authority import ADMIN
 from mesos_py.security.identity import CA_FILE, Identity
+from mesos_py.version import OLDEST_PEER, is_too_old
 
 _POLL_S: Final = 2.0
 # The masters probe ZooKeeper periodically, so `doctor` can report a problem that is already over.
@@ -66,6 +67,21 @@ class Admin:
             if time.monotonic() > deadline_s:
                 raise Unavailable(problem)
             time.sleep(_POLL_S)
+
+    def require_supported_agents(self) -> None:
+        """Raise Refused if an agent with tasks is too old for the masters of this release."""
+        # The upgrade may be the repair of a master that does not start. The daemons check again.
+        if (done := self.run("agents", "--json")).returncode:
+            return
+        rows = json.loads(done.stdout)
+        old = [
+            each["hostname"] for each in rows if each["tasks"] and is_too_old(each["version"] or "")
+        ]
+        if old:
+            raise Refused(
+                f"the agents on {', '.join(old)} have tasks and are older than release "
+                f"{OLDEST_PEER}, so no daemon was changed; upgrade when these tasks have ended"
+            )
 
     def require_health(self) -> None:
         """Run `doctor`, and print its report unless it passes. Raises Unavailable on a problem."""

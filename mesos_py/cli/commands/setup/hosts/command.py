@@ -77,7 +77,12 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     show_default=True,
     help="The directory on this machine for the cluster's keys, policy and list of hosts.",
 )
-@click.option("--rollback", is_flag=True, help="Return the hosts to this older archive.")
+@click.option("--rollback", is_flag=True, help="Return the hosts to the older --archive.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Roll back even if that loses changes that were made after the upgrade.",
+)
 @click.option("--forget", is_flag=True, help="Only remove each HOST from the list of hosts.")
 @wait_option
 @dry_run_option
@@ -92,6 +97,7 @@ def command(
     archive: Path | None,
     directory: Path,
     rollback: bool,
+    accept_loss: bool,
     forget: bool,
     wait_s: float,
     dry_run: bool,
@@ -107,6 +113,8 @@ def command(
     Without HOST, the command acts on all hosts that it knows. Running tasks are not restarted.
     """
     directory = directory.expanduser()
+    if accept_loss and not rollback:
+        raise InvalidValue("--accept-loss", "true", "needs --rollback")
     inventory = Inventory(directory)
     if forget:
         if not hosts or any(
@@ -124,6 +132,7 @@ def command(
         assignments=_by_daemon(assignments),
         zookeeper=zookeeper and unit_path("--zookeeper", Path(zookeeper)),
         rollback=rollback,
+        accept_loss=accept_loss,
         wait_s=wait_s,
     )
     admin = Admin(directory, wait_s)

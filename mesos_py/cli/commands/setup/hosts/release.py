@@ -17,6 +17,7 @@ from mesos_py.formats import FORMAT_KEY, pop_format
 FORMAT: Final = 1
 MANIFEST: Final = "release.json"
 CHECK_FORMATS: Final = "python/libexec/check_formats.py"
+ROLL_BACK: Final = "python/libexec/roll_back.py"
 MIN_GLIBC: Final = (2, 34)
 # Each release has its own directory, because running tasks keep using the files of the old one.
 RELEASES: Final = "/opt/mesos-py-releases"

@@ -14,6 +14,7 @@ from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.facts import CDI_DEVICES, KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
+from mesos_py.cli.commands.setup.hosts.rollback import Rollback, undo_migration
 from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target, report
 from mesos_py.config.flags import print_warning
 from mesos_py.errors import Refused, Unavailable
@@ -71,8 +72,12 @@ class Rollout:
             click.echo(f"would create {self._request.directory}")
         for target in self._lacking:
             click.echo(f"{target.name}: would copy release {self._release.name}")
-        if self._request.rollback:
-            self._check_formats([each for each in self._plan.targets if each not in self._lacking])
+        if self._request.rollback and self._lacking:
+            click.echo("would then list what the rollback loses")
+        elif self._request.rollback:
+            Rollback(self._release, self._steps).describe()
+        elif self._is_upgrade:
+            self._admin.require_supported_agents()
         for target, kind in self._steps:
             click.echo(f"{target.name}: would {self._summary(target, kind)}")
 
@@ -83,9 +88,13 @@ class Rollout:
         """
         request, recorded = self._request, self._inventory.hosts
         self._copy(source)
-        if request.rollback:
-            self._check_formats(list(self._plan.targets))
-        elif self._is_upgrade:
+        rollback = Rollback(self._release, self._steps if request.rollback else ())
+        rollback.describe()
+        if rollback.loses_data and not request.accept_loss:
+            raise Refused("no daemon was changed; to roll back anyway, add --accept-loss")
+        if self._is_upgrade and not request.rollback:
+            self._admin.require_supported_agents()
+        if self._is_upgrade:
             self._back_up()
         if not ClusterDirectory.exists(request.directory):
             click.echo(f"Creating {request.directory}. Keep it private, and back it up.")
@@ -100,6 +109,7 @@ class Rollout:
                 f"[{number}/{len(self._steps)}] {target.name}: {self._summary(target, kind)}"
             )
             try:
+                rollback.prepare(target, kind)
                 self._set_up(cluster, target, kind)
             except Unavailable as error:
                 report(target.name, error.message)
@@ -145,27 +155,14 @@ class Rollout:
             if False in list(pool.map(copy, self._lacking)):
                 raise Unavailable("the release could not be copied, so no daemon was changed")
 
-    def _check_formats(self, targets: list[Target]) -> None:
-        top = self._release.directory
-        for target in (each for each in targets if each.facts.newer_release(self._release)):
-            try:
-                target.ssh.run_as_root(
-                    f"{top}/python/bin/python3", "-I", f"{top}/{release.CHECK_FORMATS}"
-                )
-            except Unavailable as error:
-                report(target.name, error.message)
-                raise Refused(
-                    f"release {self._release.name} cannot read the data on {target.name}, so no "
-                    "daemon was changed; see Downgrades in docs/reference/upgrade-notes.md"
-                ) from None
-
     def _back_up(self) -> None:
         # Each attempt gets its own file, because a later one may already have the new formats.
         time = f"{datetime.datetime.now(datetime.UTC):%Y%m%dT%H%M%SZ}"
-        path = self._request.directory.absolute() / f"before-upgrade-{time}.backup"
+        change = "rollback" if self._request.rollback else "upgrade"
+        path = self._request.directory.absolute() / f"before-{change}-{time}.backup"
         if (done := self._admin.run("registry", "backup", str(path))).returncode:
             # Continue, because the upgrade may be the repair of a master that does not start.
-            print_warning(f"upgrading without a new backup: {done.stderr.strip()}")
+            print_warning(f"continuing without a new backup: {done.stderr.strip()}")
         click.echo(done.stdout, nl=False)
 
     def _set_up(self, cluster: ClusterDirectory, target: Target, kind: str) -> None:
@@ -206,7 +203,11 @@ class Rollout:
     def _revert(self, target: Target, kind: str) -> None:
         """Start the daemon's previous release, because tasks end if their agent stays down."""
         if program := target.facts.other_program(kind, self._release):
+            # Other masters may be serving a registry in ZooKeeper, so that one is never restored.
+            is_shared = kind == "master" and "zk" in target.facts.settings(kind)
             try:
+                if not self._request.rollback and not is_shared:
+                    undo_migration(target, kind, self._release)
                 target.ssh.run_as_root(program, "setup", kind, f"--wait={self._request.wait_s:f}s")
                 report(target.name, f"the {kind} runs its previous release again")
             except Unavailable as error:

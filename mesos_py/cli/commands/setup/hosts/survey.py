@@ -36,6 +36,7 @@ class Request:
     assignments: Mapping[str, Sequence[str]]
     zookeeper: str
     rollback: bool
+    accept_loss: bool = False
     wait_s: float
 
 
