@@ -160,13 +160,6 @@ class Host:
         self._core.restore(sorted(records, key=lambda each: each.key), self.cluster.now())
         self._input(self._core.on_rebooted)
 
-    def advertise_features(self, *names):
-        """Register again with these task features."""
-        self._info.task_features[:] = names
-        self.partition()
-        self.heal()
-        self.cluster.run_for(1)
-
     def report_progress(self, **progress):
         """Act as the supervisor of every container."""
         for container_id in list(self._core.state.containers):

@@ -131,13 +131,6 @@ def test_jobs_whose_hashes_clash_keep_distinct_addresses_after_a_failover(monkey
     assert [world.address(name) for name in "bc"] == ["248.0.0.11:10001", "248.0.0.12:10002"]
 
 
-def test_address_needs_no_newer_storage_format():
-    world = Forwarding()
-    world.deploy(service(ports=[{"name": "http"}]))
-
-    assert (bool(world.address()), world.shell.records["jobs/format"]) == (True, b"3")
-
-
 def test_client_that_an_older_master_launched_is_not_restarted_for_the_address(world, monkeypatch):
     with monkeypatch.context() as older:
         older.setattr(inputs, "ADDRESSES", "unknown")

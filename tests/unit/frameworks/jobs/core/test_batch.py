@@ -44,7 +44,6 @@ def test_array_with_a_broken_command_ends_at_max_failures():
 
     assert (run["state"], run["failed_indices"], indices(world)) == ("failed", "0-2", [0, 1, 2])
     assert "max_failures = 3 is reached, so 99997 of 100000 indices" in run["message"]
-    assert world.shell.records["jobs/format"] == b"5"
 
 
 @pytest.mark.parametrize(("new_limit", "succeeded"), [(1, 1), (2, 3)])

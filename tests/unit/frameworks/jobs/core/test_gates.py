@@ -30,7 +30,6 @@ def test_stack_starts_in_order(stack):
     db, migration, web = stack.launches()
     assert db.started_s + 20 <= migration.launched_s < migration.ended_s <= web.launched_s
     assert web.launched_s < migration.ended_s + 1
-    assert stack.shell.records["jobs/format"] == b"5"
 
 
 def test_old_instances_restart_until_the_new_migration_succeeds(stack):

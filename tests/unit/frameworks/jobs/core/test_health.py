@@ -165,17 +165,6 @@ def test_invalid_option_is_refused_with_its_field(key, value):
         World().apply(web(**{key: value}))
 
 
-@pytest.mark.parametrize(("key", "value"), [("host", "shop.test"), ("restart_after", "never")])
-def test_option_waits_for_an_agent_that_supports_it(key, value):
-    world = World(1, checked=False)
-    next(iter(world.hosts.values())).advertise_features()
-
-    world.apply(web(**{key: value}))
-
-    world.until(lambda: f"no support for health.{key}" in world.wait_reason())
-    assert not world.launches()
-
-
 def test_marathon_app_is_killed_after_its_consecutive_failures():
     check = CHECKED["healthChecks"][0] | {"intervalSeconds": 5, "maxConsecutiveFailures": 3}
     world = Marathon().create(app(**CHECKED | {"healthChecks": [check]}))

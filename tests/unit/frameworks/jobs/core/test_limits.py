@@ -6,7 +6,7 @@ from frameworks.jobs.core.spec import intake, parse_job, spellings
 from mesos_py.builders.containers import rlimit_info
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
-from tests.kit.job_world.world import World, batch
+from tests.kit.job_world.world import batch
 
 
 @pytest.mark.parametrize(
@@ -39,21 +39,3 @@ def test_rlimits_reach_the_container(unlimited, more):
 def test_invalid_rlimits_are_refused_by_name(limits):
     with pytest.raises(InvalidValue, match=r"^rlimits"):
         parse_job(batch(rlimits=limits))
-
-
-@pytest.mark.parametrize(
-    ("fields", "number"),
-    [
-        ({"rlimits": {"core": 0}}, b"5"),
-        ({"image": "i", "mounts": ["volume:cache:/c"]}, b"5"),
-        (
-            {"image": "i", "containerizer": "runc", "docker": {"parameters": ["ulimit=core=0"]}},
-            b"5",
-        ),
-        ({"image": "i", "mounts": ["cache:/c"], "docker": {"parameters": ["ulimit=core=0"]}}, b"3"),
-    ],
-)
-def test_only_a_job_that_older_releases_cannot_parse_raises_the_format(fields, number):
-    world = World(1)
-    world.apply(batch(**fields))
-    assert world.shell.records["jobs/format"] == number

@@ -230,7 +230,6 @@ def test_only_a_possible_reclaim_is_reported_without_notify(world, kind, channel
 
     world.report_idle(since_time=1, reclaim_time=2)
     assert world.queued("address") == ["ann@lab.example"] * bool(channels)
-    assert (world.shell.records[store.FORMAT_KEY] == b"11") == bool(channels)
 
 
 def test_notification_outlives_its_job_and_is_not_repeated_once_sent(world):

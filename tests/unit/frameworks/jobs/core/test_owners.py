@@ -127,7 +127,7 @@ def test_reference_can_name_an_owner(world):
     template = READS_DB | {"text": '{{ endpoint("db@bob") }}'}
     apply(world, "ann", service("db", **HTTP))
     apply(world, "ann", service("lb", templates=[template], after=["db@bob"]))
-    assert (world.alive("lb"), world.shell.records["jobs/format"]) == ([], b"9")
+    assert world.alive("lb") == []
     apply(world, "bob", service("db", **HTTP))
     assert source(world, "lb") == "db@bob"
 

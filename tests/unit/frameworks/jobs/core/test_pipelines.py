@@ -314,7 +314,7 @@ def test_run_by_hand_waits_for_the_outcome_of_a_running_parent(code, dates):
     assert (warning.endswith("the new run waits for it"), world.dates("child")) == (True, dates)
 
 
-def test_pipeline_that_release_0_3_0_left_a_night_behind_catches_up():
+def test_migrated_pipeline_that_was_a_night_behind_catches_up():
     world = Nights(
         *(nightly("a", "01:00"), nightly("b", "03:00")),
         *(batch("a2", after=["a"]), batch("b2", after=["b"]), batch("join", after=["a2", "b2"])),
@@ -330,12 +330,12 @@ def test_pipeline_that_release_0_3_0_left_a_night_behind_catches_up():
         elif key.startswith("jobs/job/") and record.get("name") == "join":
             record["seen"][b2_id] = 0
         world.shell.records[key] = json.dumps(record).encode()
+    world.shell.records["jobs/format"] = b"3"
 
     world.leap_to("02T01:01")
     world.leap_to("02T03:01")
 
     assert world.dates("join") == ["01T03:00", "02T03:00"]
-    assert world.shell.records["jobs/format"] == b"3"
 
 
 @pytest.mark.parametrize("is_scheduled", [True, False])

@@ -118,22 +118,6 @@ def test_new_priority_does_not_repeat_a_failed_run():
     assert len(world.runs()) == 1
 
 
-@pytest.mark.parametrize(
-    "field",
-    [{"priority": 1}, {"preemptible": True}, {"pausable": False}, {"gang": {"same": "rack"}}],
-)
-def test_records_keep_format_3_until_a_job_has_a_new_field(field):
-    world = World()
-    apply_in_turn(world, batch())
-    assert world.shell.records["jobs/format"] == b"3"
-
-    apply_in_turn(world, batch("other", **field))
-    world.shell.crash()
-    apply_in_turn(world, batch("third"))
-
-    assert world.shell.records["jobs/format"] == b"4"
-
-
 def test_needs_are_declared_by_priority_then_services_then_age():
     world = World(0, checked=False)
 

@@ -9,7 +9,7 @@ from frameworks.jobs.cli.toml_output import as_toml
 from frameworks.jobs.core.spec.task import parse_task
 from mesos_py.errors import InvalidValue
 from tests.kit.job_world.marathon import Marathon
-from tests.kit.job_world.world import HTTP, World, service, system
+from tests.kit.job_world.world import HTTP, World, service
 
 STEP = {"name": "init", "command": ["init", "db"], "env": {"A": "b"}, "timeout": "1m"}
 SIDECAR = {"name": "logs", "command": "ship", "kill_signal": "HUP"}
@@ -56,17 +56,6 @@ def test_entries_survive_an_export_and_show_in_the_diff(world):
     assert "ship2" in str(world.apply(POD | {"sidecars": [SIDECAR | {"command": "ship2"}]})["diff"])
 
 
-def test_job_waits_for_an_agent_that_supports_it(world, host):
-    host.advertise_features()
-    world.apply(POD)
-    world.until(lambda: "no support for setup (upgrade the agent)" in world.wait_reason())
-    assert not world.launches()
-
-    host.advertise_features("setup", "sidecars")
-
-    world.until(world.launches)
-
-
 def test_own_image_needs_runc_and_may_have_a_login(world, host):
     host.advertise_runtimes("docker")
     job = service(sidecars=[{"name": "logs", "image": "shipper"}], registry_config="config.json")
@@ -100,22 +89,6 @@ def test_status_shows_a_sidecar_crash_also_after_a_failover(world, host):
     world.run_for(30)
 
     assert world.status()["tasks"][0]["message"] == "crashed"
-
-
-def test_system_job_names_the_feature_that_no_agent_has(world, host):
-    host.advertise_features()
-    world.apply(system(sidecars=[SIDECAR]))
-
-    world.until(lambda: "with support for sidecars" in world.wait_reason("logs"))
-
-
-def test_master_refuses_a_claim_on_an_old_agent(world, host, monkeypatch):
-    monkeypatch.setattr("frameworks.jobs.core.state.room.missing_feature", lambda *_: "")
-    host.advertise_features()
-    world.apply(POD)
-
-    world.until(lambda: "has no support for setup" in str(world.status()))
-    assert not world.launches()
 
 
 def test_marathon_edit_keeps_the_steps_and_sidecars():
@@ -167,11 +140,3 @@ def test_sidecar_exits_before_the_server_is_ready_do_not_fail_the_update(world, 
     host.report_progress(has_main_started=True, sidecar_exits="exit 5", running_sidecars=1)
 
     assert world.finish_update() == "complete"
-
-
-def test_early_sidecar_waits_for_an_agent_that_supports_it(world, host):
-    host.advertise_features("setup", "sidecars")
-    world.apply(POD | {"sidecars": [SIDECAR | {"before": "init"}]})
-
-    world.until(lambda: "no support for sidecars.before" in world.wait_reason())
-    assert not world.launches()

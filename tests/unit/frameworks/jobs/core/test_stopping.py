@@ -28,7 +28,6 @@ def test_task_carries_the_signals_and_times_so_that_its_agent_needs_no_master():
     assert (stop.signal, stop.notice_signal) == ("SIGINT", "SIGUSR1")
     times = (stop.notice_after, stop.after, task.max_completion_time)
     assert [each.nanoseconds / 1e9 for each in times] == [3300, 3600, 3660]
-    assert world.shell.records["jobs/format"] == b"5"
 
 
 @pytest.mark.parametrize(
@@ -117,19 +116,6 @@ def test_gang_gets_its_preemption_signal_only_on_a_preemption(monkeypatch, rerun
 
     world.until(lambda: not any(each.alive for each in members))
     assert sent == {expected}
-
-
-def test_job_with_a_preemption_signal_waits_for_an_agent_that_supports_it():
-    world = World(0)
-    host = world.add_host(4)
-    world.run_for(1)
-    host.advertise_features()
-    world.run_for(5)
-
-    world.apply(batch(preemption_signal="USR2"))
-    world.run_for(5)
-
-    assert "preemption_signal" in world.wait_reason("work")
 
 
 def test_kill_mode_reaches_the_task_and_changing_it_restarts_nothing():

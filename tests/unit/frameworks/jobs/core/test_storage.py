@@ -162,7 +162,7 @@ def test_job_with_many_uploads_runs_and_versions_is_written_in_small_parts():
 
 def test_newer_format_is_refused():
     world = World(0)
-    world.shell.records["jobs/format"] = b"14"
+    world.shell.records["jobs/format"] = b"99"
 
     with pytest.raises(InvalidValue, match="upgrade"):
         world.shell.load()

@@ -141,12 +141,3 @@ def test_edit_does_not_cancel_a_restart():
     world.post("web", "restart")
     world.deploy(proxy("b", instances=3))
     assert not any(each.alive for each in before)
-
-
-def test_edit_restarts_an_instance_on_an_older_agent():
-    world = deployed(proxy("a", **FIXED), hosts=1)
-    world.alive()[0].host.advertise_features("templates")
-    world.run_for(600)
-    assert world.apply(proxy("b", **FIXED), dry_run=True)["restarts"] == 1
-    world.deploy(proxy("b", **FIXED))
-    assert (texts(world), len(world.launches())) == (["b"], 2)

@@ -62,7 +62,6 @@ def test_service_creates_one_volume_per_instance_in_the_default_role():
     assert world.placement() == ["h0", "h1", "h2"]
     assert world.status("db")["role"] == "volumes"
     assert not world.apply(world.definition("db"))["changed"]
-    assert world.shell.records["jobs/format"] == b"5"
 
 
 @pytest.mark.parametrize("gang", [False, True])

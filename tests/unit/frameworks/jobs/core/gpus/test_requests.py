@@ -15,7 +15,6 @@ def test_model_selects_agents_and_does_not_block_other_jobs(world):
     world.run_for(10)
     hosts = [[each.host.name for each in world.tasks_of(n)] for n in numbers]
     assert hosts == [["h1"], [], ["h0"], ["h2"]]
-    assert world.shell.records["jobs/format"] == b"11"
 
 
 def test_job_for_an_absent_model_says_what_the_agents_have(world):

@@ -15,12 +15,10 @@ from mesos_py.wait_reasons import findings_of, main_reason
 def test_noted_cause_survives_a_failover_and_applies_only_to_a_failure(world, code, expected):
     number = world.submit(f"run_s=5 code={code}")
     world.run_for(1)
-    assert world.shell.records["jobs/format"] == b"5"
     world.act(number, "note", message="any words", cause="memory")
     world.fail_over()
     world.finish(number)
     assert world.column(number, "cause") == [expected]
-    assert world.shell.records["jobs/format"] == b"6"
 
 
 def test_noted_cause_does_not_hide_a_timeout(world):

@@ -99,7 +99,6 @@ def test_hold_survives_a_failover_and_stops_only_the_waiting_indices(world):
     world.fail_over()
     world.run_for(60)
     assert world.column(number, "cause") == ["exit"] * 4 + ["hold"] * 2
-    assert world.shell.records["jobs/format"] == b"8"
 
     world.act(number, "release")
     assert world.finish(number) == "succeeded"

@@ -16,7 +16,6 @@ def test_usage_of_any_ending_survives_a_failover(world, program):
     world.finish(number)
     world.fail_over()
     assert usage(world, number) == (2 << 20, 3)
-    assert world.shell.records["jobs/format"] == b"10"
 
 
 def test_unmeasured_task_has_no_usage(world):

@@ -288,16 +288,6 @@ def test_changed_label_restarts_an_app_once_but_not_a_plain_service():
     assert len(world.launches()) == 3
 
 
-def test_put_applies_the_backoff_that_an_older_release_only_stored():
-    world = Marathon(0)
-    world.apply(service(compat_env="marathon"))
-    world.shell.core.state.jobs["web"].current.annotations["backoffFactor"] = 1.0
-
-    world.put({"backoffFactor": 1}, force=True)
-
-    assert world.definition()["backoff"]["factor"] == 1
-
-
 def test_put_never_separates_an_app_from_its_persistent_volume():
     world = Marathon(0)
     world.ok("POST", "/apps", app(instances=4, role="db", **PERSISTENT))
