@@ -18,7 +18,7 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-from mesos_py import moved, version
+from mesos_py import version
 
 if TYPE_CHECKING:
     from mesos_py.builders.containers import docker_container, image_container, plain_container
@@ -48,7 +48,8 @@ if TYPE_CHECKING:
         volume_on,
         volumes_in,
     )
-    from mesos_py.cell.loop import Job, JobLoop
+    from mesos_py.cell.job import Job
+    from mesos_py.cell.loop import JobLoop
     from mesos_py.cell.scheduler import SharedStateScheduler
     from mesos_py.cell.transaction import Transaction
     from mesos_py.cell.view import CellAgent, CellTask, CellView, NetworkUsage
@@ -148,14 +149,13 @@ if TYPE_CHECKING:
 
 __version__ = version.VERSION
 
-moved.install()
-
 # gRPC reads this variable once, on import.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {
     "builders.containers": "docker_container image_container plain_container",
-    "cell.loop": "Job JobLoop",
+    "cell.job": "Job",
+    "cell.loop": "JobLoop",
     "cell.scheduler": "SharedStateScheduler",
     "cell.transaction": "Transaction",
     "cell.view": "CellAgent CellTask CellView NetworkUsage",

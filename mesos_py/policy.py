@@ -93,7 +93,7 @@ class RolePolicy:
 
 
 def _unpickle(policy: RolePolicy, state: list[Any]) -> None:
-    """Unpickle a `RolePolicy`, even if an earlier release pickled it with fewer fields."""
+    """Unpickle a `RolePolicy`, with defaults for the fields that a stored pickle lacks."""
     RolePolicy.__init__(policy, *state)
 
 

@@ -17,15 +17,11 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
-from mesos_py import moved
-
 if TYPE_CHECKING:
     from frameworks.mapreduce.api import Job, JobFailed, run, submit
     from frameworks.mapreduce.functions import count, set_status
 
 __all__ = ["Job", "JobFailed", "count", "run", "set_status", "submit"]
-
-moved.install()
 
 _HOMES: Final = {
     "Job": "api",

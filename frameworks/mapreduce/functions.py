@@ -77,11 +77,9 @@ def packed(function: Callable[..., Any]) -> bytes:
 
 def unpacked(data: bytes) -> Callable[..., Any]:
     """Load a pickled function. Errors from importing its modules propagate."""
-    import cloudpickle
+    from frameworks.runtime import migrate, sources
 
-    from frameworks.runtime import sources
-
-    found, texts = cloudpickle.loads(data)
+    found, texts = migrate.loads(data)
     sources.register_sources(texts)
     called: Callable[..., Any] = found
     return called
@@ -294,9 +292,9 @@ def _pickled_value(value: Value) -> bytes:
 
 
 def _unpickled_value(data: bytes) -> Value:
-    import cloudpickle
+    from frameworks.runtime import migrate
 
-    return cloudpickle.loads(data)
+    return migrate.loads(data)
 
 
 def _coded_text(text: str, what: str) -> bytes:

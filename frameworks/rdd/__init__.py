@@ -19,8 +19,6 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from mesos_py import moved
-
 if TYPE_CHECKING:
     from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
     from frameworks.rdd.api.context import SparkContext
@@ -33,8 +31,6 @@ if TYPE_CHECKING:
     from frameworks.rdd.statcounter import StatCounter
     from frameworks.rdd.storage import StorageLevel
     from frameworks.rdd.taskcontext import TaskContext
-
-moved.install()
 
 _HOMES = {
     "Accumulator": "accumulators",

@@ -8,12 +8,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
 
-from mesos_py.cell.backoff import FIRST_BACKOFF_S as FIRST_BACKOFF_S  # noqa: PLC0414 (released)
-from mesos_py.cell.backoff import MAX_BACKOFF_S as MAX_BACKOFF_S  # noqa: PLC0414 (released)
 from mesos_py.cell.backoff import CommitBackoff
-from mesos_py.cell.backoff import backoff_s as backoff_s  # noqa: PLC0414 (released)
 from mesos_py.cell.demand import Demand
-from mesos_py.cell.job import Job as Job  # noqa: PLC0414 (released here)
+from mesos_py.cell.job import Job
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from mesos_py.cell.demand import Demand, default_need
-from mesos_py.cell.loop import Job, JobLoop
+from mesos_py.cell.job import Job
+from mesos_py.cell.loop import JobLoop
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import MesosPyError, TooLarge

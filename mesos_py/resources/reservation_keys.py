@@ -47,16 +47,6 @@ class Reservation(NamedTuple):
 Stack = tuple[Reservation, ...]
 
 
-def none_made() -> bool:
-    """Return False: any process may hold reservations. Deprecated: use `Resources.has_reserved`."""
-    return False
-
-
-def no_volume_made() -> bool:
-    """Return False: any process may hold volumes. Deprecated: use `Resources.has_volumes`."""
-    return False
-
-
 def is_reserved(key: str) -> bool:
     return key.endswith(")")
 

@@ -82,7 +82,7 @@ class Need:
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
-    """Unpickle a `Need`, even if an earlier release pickled it with fewer fields."""
+    """Unpickle a `Need`, with defaults for the fields that a stored pickle lacks."""
     Need.__init__(need, *state)
 
 

@@ -5,10 +5,10 @@ import uuid
 from pathlib import Path
 
 import mesos_py
-from mesos_py.address import Address  # type: ignore[import-not-found]
-from mesos_py.clock import Now  # type: ignore[import-not-found]
+from mesos_py.base.address import Address
+from mesos_py.base.clock import Now
 from mesos_py.policy import RolePolicy
-from mesos_py.reserved import Reservation  # type: ignore[import-not-found]
+from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import types_pb2 as pb
 
 # Has one directory for each release.

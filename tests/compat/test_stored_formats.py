@@ -9,7 +9,6 @@ import hashlib
 import io
 import json
 import os
-import pickle
 import re
 import subprocess
 import sys
@@ -45,6 +44,7 @@ from frameworks.mapreduce.tracker.state.store import Store, decode_entries
 from frameworks.rdd import SparkContext, StorageLevel
 from frameworks.rdd.api.checkpoints import read as read_checkpoint
 from frameworks.rdd.compute.hashing import portable_hash
+from frameworks.runtime.migrate import loads as load_pickle
 from frameworks.torque.backend_setup import _ports as read_ports
 from frameworks.torque.lifecycle import _load_options as read_options
 from frameworks.torque.options import TorqueOptions
@@ -324,7 +324,7 @@ def test_rdd_partition_hashes_match_earlier_releases(fixtures):
 
 
 def test_error_pickled_by_an_earlier_release_keeps_its_type_and_fields(fixtures):
-    error = pickle.loads((fixtures / "rdd/error.pickle").read_bytes())
+    error = load_pickle((fixtures / "rdd/error.pickle").read_bytes())
     assert type(error) is mesos_py.NotFound
     assert error.fields.keys() == mesos_py.NotFound("task", "t1").fields.keys()
 

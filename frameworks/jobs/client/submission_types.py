@@ -79,7 +79,7 @@ class Record:
     previous_message: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
-        # An earlier release pickled fewer fields.
+        # Fields that a stored pickle lacks get their defaults.
         Record.__init__(self, **state[1])
 
 
@@ -112,7 +112,7 @@ class Submission:
     warning: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
-        # An earlier release pickled fewer fields.
+        # Fields that a stored pickle lacks get their defaults.
         Submission.__init__(self, **state[1])
 
     @property

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import contextlib
-import pickle
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, fields
@@ -12,6 +11,7 @@ from typing import IO, Any, Final
 
 from frameworks.rdd.compute.lineage import Environment, Node
 from frameworks.rdd.compute.paths import File, is_compressed, is_local, resolve, wrap_codec
+from frameworks.runtime import migrate
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import check_format
 
@@ -211,15 +211,14 @@ def read_records(size: int, piece: FileSplit) -> Iterator[bytes]:
 def read_pickles(piece: FileSplit) -> Iterator[Any]:
     """Yield the elements of a pickle file or checkpoint, which is a sequence of pickled lists.
 
-    A leading pickled integer is the format version. Version 1 is written without it, because
-    older releases expect only lists. Raises UnsupportedFormat for a newer version and
-    InvalidValue for a truncated file.
+    A leading pickled integer is the format version. Version 1 is written without it. Raises
+    UnsupportedFormat for a newer version and InvalidValue for a truncated file.
     """
     with _open(piece.url) as file:
         while True:
             start = file.tell()
             try:
-                batch = pickle.load(file)
+                batch = migrate.load(file)
             except EOFError:
                 if file.seek(0, 2) > start:
                     raise InvalidValue("path", piece.url, "is truncated") from None

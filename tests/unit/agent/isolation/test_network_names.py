@@ -11,7 +11,7 @@ from agent.isolation.network.names import Owner
 from mesos_py.errors import InvalidValue
 
 ADDRESS = IPv4Address("10.213.0.2")
-# IDs that mesos_py.ids.check_id accepts.
+# IDs that mesos_py.base.ids.check_id accepts.
 IDS = st.text("abcXYZ019._-", min_size=1, max_size=60)
 
 

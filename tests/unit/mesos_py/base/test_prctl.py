@@ -5,18 +5,16 @@ import subprocess
 
 import pytest
 
-from frameworks.runtime import tether
 from mesos_py.base import prctl
 
 # Option 2 is PR_GET_PDEATHSIG.
 REPORT = "import ctypes as c; n = c.c_int(); c.CDLL(None).prctl(2, c.byref(n)); print(n.value)"
 
 
-@pytest.mark.parametrize("script", [prctl.__file__, tether.__file__], ids=["current", "former"])
 @pytest.mark.parametrize(("options", "expected"), [([], 9), (["--term"], 15)])
-def test_tethered_program_has_a_parent_death_signal(script, options, expected):
+def test_tethered_program_has_a_parent_death_signal(options, expected):
     python = prctl.TETHER[:-1]
-    argv = [*python, script, *options, str(os.getpid()), *python, "-c", REPORT]
+    argv = [*python, prctl.__file__, *options, str(os.getpid()), *python, "-c", REPORT]
     assert int(subprocess.check_output(argv)) == expected
 
 

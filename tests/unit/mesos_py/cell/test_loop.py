@@ -3,7 +3,7 @@
 import pytest
 
 from mesos_py import CommitResult, InvalidValue, Job, JobLoop, Rejection, Resources
-from mesos_py.cell.loop import backoff_s
+from mesos_py.cell.backoff import backoff_s
 from tests.kit.sdk.cell import agent, task, view
 
 CELL = view(agent("a", "cpus:2"))
