@@ -8,13 +8,13 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-tests=(tests/compat/test_public_api.py::test_commands_codes_packaging_and_protocol_of_earlier_releases_still_exist
+tests=(tests/compat/test_documented_names.py
        tests/unit/mesos_py/http/test_{binary,jsonpb}.py
        tests/unit/mesos_py/scheduler/test_client.py)
 case "${1:-}" in
     --quick) ;;
     '') tests=(tests/compat tests/unit/mesos_py tests/unit/{master,agent}/api
-               tests/integration/upgrade/test_responses.py) ;;
+               tests/integration/upgrade/test_version_reports.py) ;;
     *) echo "usage: $0 [--quick]" >&2; exit 2 ;;
 esac
 

@@ -17,9 +17,12 @@ RELEASES = {
     "0.4.0": "9e9c728b2002397a7020d81a859174e2034b3135",
     "0.5.0": "cdea79dadbb7e5630bfe5cf6a443c697be3805a3",
 }
-FIRST, *_, PREVIOUS, LATEST = RELEASES
+FIRST, *_, LATEST = RELEASES
 ROOT = Path(__file__).parents[2]
-_CONTENTS = ("mesos_py", "master", "agent", "frameworks", "examples", "tests/kit", "pyproject.toml")
+_CONTENTS = (
+    *("mesos_py", "master", "agent", "frameworks", "pyproject.toml"),
+    *("docs", "examples", "tests/kit"),
+)
 # 0.1.0 requires protobuf 7, which OR-Tools in the development environment does not allow.
 _OVERLAYS = {"0.1.0": ["protobuf==7.36.2"]}
 
