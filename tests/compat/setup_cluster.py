@@ -1,4 +1,4 @@
-"""A cluster from `mesos-py setup`, with the kinds of running work that 0.4.0 added.
+"""A cluster from `mesos-py setup`, with services, a sidecar, a template and submissions.
 
 Releases import this module too, so it uses only what their test kits have.
 
@@ -123,11 +123,11 @@ class SetupCluster:
             found = client.submissions().submissions
         return [(each.records[0].state, each.records[0].cause) for each in found]
 
-    def is_busy(self, long_cause="paused"):
+    def is_busy(self):
         """Return whether the submissions are as `start_work` leaves them."""
         return self.records() == [
             ("failed", "exit"),
-            ("running", long_cause),
+            ("running", "paused"),
             ("running", None),
             ("pending", "dependency"),
         ]

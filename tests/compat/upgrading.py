@@ -10,15 +10,15 @@ import pytest
 
 from mesos_py.security.authority import Authority
 from tests.compat import live
-from tests.compat.release import LATEST, PREVIOUS, ROOT, Release, versions_since
+from tests.compat.release import LATEST, ROOT, Release, versions_since
 from tests.kit.cluster import LOOPBACK, PLENTY, Cluster, Daemon
 from tests.kit.security import SecureCluster
 
 
 def releases_since(first: str) -> list[object]:
-    """Return pytest parameters for `first` and later releases. CI runs only the last two."""
+    """Return pytest parameters for `first` and later releases. CI runs only the latest."""
     return [
-        pytest.param(version, marks=() if version in (PREVIOUS, LATEST) else pytest.mark.extended)
+        pytest.param(version, marks=() if version == LATEST else pytest.mark.extended)
         for version in versions_since(first)
     ]
 

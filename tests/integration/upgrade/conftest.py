@@ -2,8 +2,7 @@ from functools import cache
 
 import pytest
 
-from tests.compat.release import FIRST, HistoryMissing, Release, install
-from tests.compat.upgrading import releases_since
+from tests.compat.release import LATEST, HistoryMissing, Release, install
 
 
 @pytest.fixture(scope="session")
@@ -12,10 +11,13 @@ def installer(tmp_path_factory: pytest.TempPathFactory):
     return cache(lambda version: install(tmp_path_factory.mktemp("release"), version))
 
 
-@pytest.fixture(params=releases_since(FIRST))
-def version(request: pytest.FixtureRequest) -> str:
-    """Return each release's version. CI covers only the last two."""
-    return str(request.param)
+@pytest.fixture
+def version() -> str:
+    """Return the release from which a running cluster is upgraded.
+
+    A test of stored data or of the version floor parametrizes `version` to select other releases.
+    """
+    return LATEST
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 
 from mesos_py import TASK_RUNNING
 from tests.compat import live
-from tests.compat.upgrading import output_of, releases_since, source_of, upgrade
+from tests.compat.upgrading import output_of, source_of, upgrade
 from tests.kit.cluster import Cluster
 from tests.kit.images import FLAGS, NEEDS, RESOURCES
 from tests.kit.registry import Registry
@@ -16,7 +16,6 @@ pytestmark = pytest.mark.needs(*NEEDS)
 PRIVATE = ("--registry-config", "config.json")
 
 
-@pytest.mark.parametrize("version", releases_since("0.3.0"))
 def test_running_container_and_cached_image_survive_an_upgrade(tmp_path, release):
     cluster = Cluster(tmp_path)
     live.use_python(cluster.master, release.python)

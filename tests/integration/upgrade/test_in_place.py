@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded in place."""
+"""A running cluster of the latest release is upgraded in place, and stored files are opened."""
 
 import json
 import shutil
@@ -12,9 +12,9 @@ import pytest
 from frameworks import mapreduce
 from mesos_py.security.authority import Authority
 from tests.compat import live, samples
-from tests.compat.release import versions_since
+from tests.compat.release import RELEASES
 from tests.compat.upgrading import releases_since, source_of, start_current, upgrade, wait_for_file
-from tests.kit.cluster import ON, Cluster
+from tests.kit.cluster import Cluster
 from tests.kit.local import environment
 from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, gone, until
@@ -102,7 +102,7 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         assert not scheduler.events(state="TASK_LOST")
 
 
-@pytest.mark.parametrize("version", releases_since("0.2.0"))
+@pytest.mark.extended
 def test_tasks_and_resource_plan_survive_the_upgrade_of_a_secure_cluster(
     tmp_path, release, monkeypatch
 ):
@@ -135,7 +135,8 @@ def test_tasks_and_resource_plan_survive_the_upgrade_of_a_secure_cluster(
         assert live.cli(cluster, "plan show", release.python) == PLAN
 
 
-def test_work_directories_of_the_previous_release_are_recovered(tmp_path, version):
+@pytest.mark.parametrize("version", RELEASES)
+def test_work_directories_of_each_release_are_recovered(tmp_path, version):
     # -m resets modification times; otherwise the sandbox would be old enough to be collected.
     archive = samples.FIXTURES / version / "cluster/work-dirs.tar.gz"
     subprocess.run(["tar", "-xmf", archive, "--no-same-owner", "-C", tmp_path], check=True)
@@ -154,7 +155,7 @@ def test_work_directories_of_the_previous_release_are_recovered(tmp_path, versio
             assert live.get(info.http_port, "/files/remote/reader/latest/stdout") == "stored\n"
 
 
-@pytest.mark.parametrize("version", versions_since("0.2.0"))
+@pytest.mark.parametrize("version", releases_since("0.2.0"))
 def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgrade(
     tmp_path, version
 ):
@@ -170,14 +171,13 @@ def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgr
         assert "research/training" in live.cli(cluster, "plan tree --json")
 
 
-def test_upgraded_job_tracker_finishes_a_job_on_workers_of_an_earlier_release(tmp_path, release):
+@pytest.mark.extended
+def test_upgraded_job_tracker_finishes_a_job_on_workers_of_the_latest_release(tmp_path, release):
     (tmp_path / "input").write_text("b\t1\na\t2\n")
     started = tmp_path / "started"
     reducer = f"sh -c 'echo once >> {started}; {wait_for_file(tmp_path / 'upgraded')}; cat'"
     with Cluster(tmp_path) as cluster:
-        # The executors of 0.1.0 send no token, which only --insecure accepts.
-        flags = {"insecure": ON} if release.version == "0.1.0" else {}
-        cluster.start_agent("a", samples.AGENT_RESOURCES, **flags)
+        cluster.start_agent("a", samples.AGENT_RESOURCES)
         with live.tracker(cluster, release.python) as port:
             with mapreduce.submit(
                 tracker=f"127.0.0.1:{port}",

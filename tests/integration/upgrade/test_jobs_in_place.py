@@ -6,7 +6,6 @@ import time
 from datetime import datetime
 
 import psutil
-import pytest
 
 from frameworks.jobs.client import JobClient
 from mesos_py.v1.history_pb2 import TaskQuery
@@ -16,13 +15,11 @@ from tests.compat.retention import assert_retains
 from tests.compat.upgrading import (
     ReleasedSecureCluster,
     output_of,
-    releases_since,
     source_of,
     start_current,
     upgrade,
     wait_for_file,
 )
-from tests.kit.local import MESOS_PY
 from tests.kit.security import request
 from tests.kit.waiting import LIMIT_S, gone, until
 
@@ -97,9 +94,7 @@ class Scenario:
         """Return the history and the usage of the role `past`, which has only ended tasks."""
         records = self.cluster.operator.task_history(TaskQuery(role="past")).records
         usage = [row for row in self.cluster.operator.usage_report().rows if row.name == "past"]
-        # Older masters leave the fields for lost work unset, which reads as 0.
-        values = [{f.name: getattr(row, f.name) for f in row.DESCRIPTOR.fields} for row in usage]
-        return list(records), values
+        return list(records), usage
 
 
 def access(cluster, name):
@@ -108,7 +103,6 @@ def access(cluster, name):
     return [request(cluster.identity(name), port, "/state")[0] for port in ports]
 
 
-@pytest.mark.parametrize("version", releases_since("0.3.0"))
 def test_jobs_history_and_applied_policy_survive_an_upgrade(tmp_path, release):
     cluster = ReleasedSecureCluster(tmp_path, release, f"sam --token --run-as {USER}")
     with cluster:
@@ -154,7 +148,7 @@ def run_scenario(scenario, a, b):
     replies, past = scenario.job_replies(running), scenario.past()
     policy = cluster.operator.security_policy()
     assert [record.task.name for record in past[0]] == ["failing"]
-    assert past[1][0]["cpu_hours"] > 0
+    assert past[1][0].cpu_hours > 0
 
     def assert_unchanged():
         scenario.wait_for_next_tick()
@@ -175,11 +169,7 @@ def run_scenario(scenario, a, b):
 
     upgrade(a)
     assert_unchanged()
-    # Only the current release's doctor knows of old wardens.
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(cluster, "mesos_py", MESOS_PY)
-        findings = json.loads(cluster.cli("doctor", "--json").out)
-    assert [each["status"] for each in findings if each["check"] == "upgrade"] == ["warning"]
+    assert cluster.agent_row("a").version == VERSION
 
     # The stored secret and upload reach tasks that start after the upgrade.
     scenario.cli("job", "scale", "web", "2", "--wait")

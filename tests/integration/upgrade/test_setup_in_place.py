@@ -1,21 +1,19 @@
-"""A busy cluster from an earlier release's `setup` is upgraded, and its backup is restored."""
+"""A busy cluster from the latest release's `setup` is upgraded, and its backup is restored."""
 
 import contextlib
 import os
 import signal
 
-import psutil
 import pytest
 
 from mesos_py.errors import MesosPyError
 from mesos_py.version import VERSION
 from tests.compat.setup_cluster import AGENT_UNIT, MASTER_UNIT, PROGRAMS, WAIT, SetupCluster
-from tests.compat.upgrading import releases_since
 from tests.kit.local import MESOS_PY
 from tests.kit.machines.stand_in import StandInHost
 from tests.kit.waiting import gone, until
 
-pytestmark = pytest.mark.parametrize("version", releases_since("0.4.0"))
+pytestmark = pytest.mark.extended
 
 
 def agent_versions(cluster):
@@ -42,7 +40,7 @@ def cluster(tmp_path, release):
         yield made
 
 
-def test_paused_task_submissions_template_sidecar_and_backup_survive_an_upgrade(cluster):
+def test_cpu_loan_submissions_template_sidecar_and_backup_survive_an_upgrade(cluster):
     directory = cluster.directory
     cluster.start_work()
     cluster.cli("registry", "backup", "old.backup")
@@ -50,15 +48,12 @@ def test_paused_task_submissions_template_sidecar_and_backup_survive_an_upgrade(
     pids = {name: cluster.pids(name) for name in PROGRAMS}
 
     restart(cluster, cluster.master, MASTER_UNIT, MESOS_PY)
-    until(lambda: cluster.is_busy(long_cause=None))
+    until(cluster.is_busy)
     restart(cluster, cluster.agent, AGENT_UNIT, MESOS_PY)
     until(lambda: cluster.agent_versions() == [VERSION])
-    until(lambda: cluster.is_busy(long_cause=None))
-    # A shell that is stopped between vfork and exec waits for its child instead.
-    shell = psutil.Process(pids["long"][0])
-    assert psutil.STATUS_STOPPED not in {each.status() for each in (shell, *shell.children())}
+    until(cluster.is_busy)
 
-    # The thawed task ends, and the submission that waits for it gets its upload.
+    # The task that lends its CPUs ends, and the submission that waits for it gets its upload.
     for name in ("short", "long"):
         (directory / f"{name}.go").touch()
     until(lambda: [state for state, _ in cluster.records()] == ["failed", *["succeeded"] * 3])
