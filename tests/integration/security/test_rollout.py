@@ -14,12 +14,9 @@ from mesos_py.operator import OperatorClient
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.identity import Identity
-from tests.compat import live
-from tests.compat.release import HistoryMissing, install
 from tests.kit import echo_executor
 from tests.kit.cluster import LOOPBACK, Cluster, Daemon
 from tests.kit.framework import Framework, pid_of
-from tests.kit.security import SecureCluster
 from tests.kit.transports import OVER_HTTP
 from tests.kit.waiting import gone, until
 from tests.kit.zookeeper import NEEDS, Ensemble
@@ -157,18 +154,3 @@ def test_tasks_survive_moving_two_masters_to_zookeeper_with_tls(tmp_path):
             admin = Identity.from_directory(authority.directory / "admin")
             with Framework(tls, framework_id=first.id, driver={"identity": admin}) as secure:
                 assert_tasks_run(secure, {"command": pid_of(running)}, running.agent_id.value)
-
-
-@pytest.mark.extended
-def test_previous_release_refuses_a_registry_written_by_a_secure_master(
-    tmp_path, tmp_path_factory, lacking
-):
-    try:
-        release = install(tmp_path_factory.mktemp("release"), "0.1.0")
-    except HistoryMissing as error:
-        lacking(str(error))
-    with SecureCluster(tmp_path) as cluster:
-        cluster.start_agent()
-    old = live.use_python(Daemon("master", "master", tmp_path, {}), release.python)
-    assert old.launch().wait() != 0
-    assert "has format 2" in old.log

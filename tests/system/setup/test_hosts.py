@@ -16,7 +16,9 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs(*NEEDS)
 
 SETUP = "mesos-py-*/bin/mesos-py setup hosts"
+NEXT_SETUP = f"new/{SETUP}"
 ANN = "mesos-py --identity mesos-py-cluster/ann"
+STORES = ("jobs/core/state/store.py", "master/registry/base.py", "agent/checkpoint/store.py")
 TWO_GPUS = "#!/bin/sh\necho NVIDIA A100; echo NVIDIA A100\n"
 DAEMON_PIDS = "systemctl show -p MainPID mesos-py-master mesos-py-agent"
 SERVICE = 'name="web"\ntype="system"\ncpus=0.1\nmem=64\ncommand="exec sleep 1000000000"\n'
@@ -50,15 +52,15 @@ def interpreter(lab, host, kind):
     return lab[host].sh(f"readlink /proc/$(systemctl show -P MainPID mesos-py-{kind})/exe")
 
 
-def break_agent(lab, host, condition="true"):
+def break_agent(lab, host, condition="true", step="ExecStartPre"):
     """Make the agent's unit fail while `condition` holds, and return the file that does so."""
     name = "etc/systemd/system/mesos-py-agent.service.d/broken.conf"
-    lab.write(host, name, f"[Service]\nRestart=no\nExecStartPre=/bin/sh -c '! {condition}'\n")
+    lab.write(host, name, f"[Service]\nRestart=no\n{step}=/bin/sh -c '! {condition}'\n")
     return lab[host].root / name
 
 
 def offer_next_release(lab, archive, scratch):
-    """Put a release in ~ops/new that changes a unit, and in which `kill_mode` is a new format."""
+    """Put a release in ~ops/new that changes a unit, and migrates every store to format 99."""
     subprocess.check_call(["tar", "xf", archive, "-C", scratch])
     root = next(scratch.glob("mesos-py-*"))
     old = release.parse((root / release.MANIFEST).read_text(), "")
@@ -67,7 +69,7 @@ def offer_next_release(lab, archive, scratch):
     )
     for name, pattern, new in (
         ("setup/files/mesos-py-agent.service", "Description=", "Description=next "),
-        ("jobs/core/state/store.py", r'(\nFORMAT: Final =|"kill_mode":) \d+', r"\1 99"),
+        *((each, r"\nFORMAT: Final = \d+", r"\nFORMAT: Final = 99") for each in STORES),
     ):
         path = next(root.rglob(name))
         path.write_text(re.sub(pattern, new, path.read_text()))
@@ -113,7 +115,7 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
 
 
 @pytest.mark.extended
-def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_new_format(tmp_path, archive):
+def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_path, archive):
     hosts = ("gpu1", "gpu2")
     with Lab(tmp_path, archive, *hosts) as lab:
         for heading in ("Install", "Act as the administrator", "Add a tenant"):
@@ -123,8 +125,13 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_new_format(t
         upgrade = f"{SETUP} --archive new/*.tar.gz"
         assert "also name gpu1" in refusal(lab, f"{upgrade} gpu2")
 
-        fault = break_agent(lab, "gpu1", "grep -q =next /etc/systemd/system/mesos-py-agent.service")
-        assert "stopped at the agent on gpu1" in refusal(lab, upgrade)
+        # The new agent fails after it has migrated its checkpoint.
+        is_next = "grep -q =next /etc/systemd/system/mesos-py-agent.service"
+        migrated = "until [ -e /var/lib/mesos-py/agent/*-99 ]; do sleep 1; done; sleep 2"
+        fault = break_agent(lab, "gpu1", f"({is_next} && {{ {migrated}; }})", "ExecStartPost")
+        report = refusal(lab, upgrade)
+        assert "restored the agent's data" in report
+        assert "stopped at the agent on gpu1" in report
         assert [interpreter(lab, each, "agent") for each in hosts] == [old, old]
         assert "-next/" in interpreter(lab, "gpu1", "master")
         fault.unlink()
@@ -142,12 +149,19 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_new_format(t
         lab.sh("ops", upgrade)
         job = 'name="new"\ntype="batch"\ncpus=0.1\nmem=64\ncommand="true"\nkill_mode="main"\n'
         lab.sh("ops", f"cat >new.toml; {ANN} job apply new.toml", input=job)
-        assert "the job records is 99" in refusal(lab, f"{SETUP} --rollback")
-        for kind, name in (("master", "registry"), ("agent", "checkpoint")):
-            path = f"/var/lib/mesos-py/{kind}/{name}.sqlite"
-            lab["gpu1"].sh(f"{old} -m sqlite3 {path} 'PRAGMA user_version = 98'")
-            assert re.search(f"{name}.sqlite.* 98", refusal(lab, f"{SETUP} --rollback"))
+        rollback = f"{NEXT_SETUP} --rollback --archive mesos-py-*.tar.gz"
+        assert "jobs created since (1): new\n" in refusal(lab, rollback)
         assert all("-next/" in interpreter(lab, each, "agent") for each in hosts)
+
+        backup = "/var/lib/mesos-py/agent/checkpoint.sqlite.before-format-99"
+        lab["gpu2"].sh(f"mv {backup} /opt/backup")
+        assert "agent on gpu2, which has no backup" in refusal(lab, f"{rollback} --accept-loss")
+        lab["gpu2"].sh(f"mv /opt/backup {backup}")
+        for _ in range(2):
+            lab.sh("ops", f"{rollback} --accept-loss")
+        assert interpreter(lab, "gpu1", "master") == interpreter(lab, "gpu2", "agent") == old
+        assert "web" in (status := lab.sh("ops", f"{ANN} job status"))
+        assert "new" not in status.split()
         assert task_pids(lab, *hosts) == tasks
 
 
