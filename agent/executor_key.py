@@ -23,7 +23,7 @@ class ExecutorSigner(RandomIds):
     """Derives executor tokens, and generates container IDs that show which key was in use.
 
     An executor whose container ID does not match the key was never given a valid token. Marking
-    the ID keeps that fact across restarts, key changes and downgrades without storing anything.
+    the ID keeps that fact across restarts and key changes without storing anything.
     """
 
     def __init__(self, key: bytes) -> None:

@@ -32,7 +32,7 @@ from mesos_py.transport.exchange import Conversation
 from mesos_py.transport.grpc_stream import RpcConversation
 from mesos_py.transport.master_channels import MasterChannels
 from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
-from mesos_py.v1 import agent_pb2, security_pb2
+from mesos_py.v1 import agent_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentServiceStub
 from mesos_py.v1.types_pb2 import AgentProblem, NetworkUsage
 
@@ -80,13 +80,6 @@ class LinkEvents(Protocol):
         """Handle the loss of a registered connection."""
         ...
 
-    def reported_overdraft(self) -> bool:
-        """Return whether the tasks reported in REGISTER held more CPUs than the agent has.
-
-        This happens while a task lends its CPUs to other tasks.
-        """
-        ...
-
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         """Handle a permanent rejection. If `shut_down` is set, all tasks must be killed."""
         ...
@@ -116,9 +109,8 @@ class MasterLink:
         self._services = services
         self._policy = policy or PolicyKeeper(Guard())
         self._policy.on_change = self._report_policy
-        # The security policy status last sent on the current stream, or None if the master does not
-        # accept such reports.
-        self._policy_reported: security_pb2.Status | None = None
+        # The security policy status last sent to a master.
+        self._policy_reported = self._policy.status
         self._access_token = access_token
         self._identity = identity or Identity()
         self._detector = detector
@@ -144,12 +136,10 @@ class MasterLink:
         # The latest measurement, and the last one sent on the current stream.
         self._network: NetworkUsage | None = None
         self._network_reported: NetworkUsage | None = None
-        self._master_accepts_network = False
         self._usage: Call.Usage | None = None
-        # The failing health checks, and the list last sent to the master. `_problems_reported` is
-        # None if the master does not accept health updates.
+        # The failing health checks, and the list last sent to a master.
         self._problems: list[AgentProblem] = []
-        self._problems_reported: list[AgentProblem] | None = None
+        self._problems_reported: list[AgentProblem] = []
 
     def send(self, call: Call) -> bool:
         """Queue a call for the master. Return False if it was dropped for lack of a connection."""
@@ -180,9 +170,7 @@ class MasterLink:
     def report_network(self, usage: NetworkUsage | None) -> None:
         """Record the latest network usage, and send it if it has changed noticeably."""
         self._network = usage
-        if self._closing or not self._master_accepts_network:
-            return
-        if should_report(self._network_reported, usage):
+        if should_report(self._network_reported, usage) and not self._closing:
             update = Call.UpdateNetwork(usage=usage)
             if self.send(Call(type=Call.UPDATE_NETWORK, update_network=update)):
                 self._network_reported = usage
@@ -193,14 +181,14 @@ class MasterLink:
         self._report_health()
 
     def _report_health(self) -> None:
-        if self._problems_reported not in (None, self._problems) and not self._closing:
+        if self._problems_reported != self._problems and not self._closing:
             update = Call.UpdateHealth(problems=self._problems)
             if self.send(Call(type=Call.UPDATE_HEALTH, update_health=update)):
                 self._problems_reported = self._problems
 
     def _report_policy(self) -> None:
         status = self._policy.status
-        if self._policy_reported not in (None, status) and not self._closing:
+        if self._policy_reported != status and not self._closing:
             call = Call(type=Call.UPDATE_SECURITY_POLICY, update_security_policy=status)
             if self.send(call):
                 self._policy_reported = status
@@ -323,17 +311,10 @@ class MasterLink:
         first = message.events[0]
         if first.type == Event.REFUSED:
             refused = first.refused
-            is_clone = refused.code == AlreadyExists.code
-            # A 0.3.0 master permanently refuses an agent whose tasks hold more CPUs than it has.
-            # Retry anyway: short tasks borrowed the extra CPUs from long tasks, so the excess is
-            # temporary.
-            final = refused.final and (
-                refused.shut_down or is_clone or not self._events.reported_overdraft()
-            )
-            self._closing |= final
-            if final and is_clone:
+            self._closing |= refused.final
+            if refused.final and refused.code == AlreadyExists.code:
                 self._events.refused_as_clone(refused.message)
-            elif final:
+            elif refused.final:
                 self._events.refused_permanently(refused.message, shut_down=refused.shut_down)
             return Refused(f"the master refused this agent: {refused.message}")
         if first.type != Event.REGISTERED:
@@ -347,14 +328,9 @@ class MasterLink:
         conversation.expect(first.registered.ping_timeout_seconds or self._timeouts.agent_silence_s)
         agent_id = first.registered.agent_id.value
         log.info("registered", master=str(self._address), agent=agent_id, epoch=message.epoch)
-        self._master_accepts_network = first.registered.accepts_network_usage
         self._network_reported = None
         self.report_network(self._network)
-        if not first.registered.accepts_security_status:
-            self._policy_reported = None
         self._report_policy()
-        if not first.registered.accepts_health:
-            self._problems_reported = None
         self._report_health()
         return None
 

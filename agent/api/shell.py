@@ -259,9 +259,6 @@ class Shell:
         self.core.on_disconnected()
         self._run_effects()
 
-    def reported_overdraft(self) -> bool:
-        return self.core.state.reported_overdraft
-
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         if shut_down:
             self._log_master_shutdown(reason)
@@ -419,7 +416,7 @@ class Shell:
         self._guarded("devices", self.core.settle_devices, self._now())
         while suspects := self.core.state.devices.suspects:
             self.suspects.put_nowait(suspects.pop())
-        withheld = {d.name: d.problem for d in self.core.state.devices.reported or () if d.cause}
+        withheld = {d.name: d.problem for d in self.core.state.devices.reported if d.cause}
         for name, problem in withheld.items() - self._withheld.items():
             log.warning("device withheld", device=name, why=problem)
         for name in self._withheld.keys() - withheld.keys():

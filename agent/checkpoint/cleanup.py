@@ -7,6 +7,7 @@ Dynamic reservations outlive the agent id; only `forget` discards them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -19,13 +20,14 @@ from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
 from agent.containers.images.bundle import Bundle, bundle_ids
 from agent.containers.recovery import pidfd_watcher
-from agent.containers.recovery.thawing import thaw_cgroup
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
 from agent.core.recovery import agent_record
 from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
+from agent.isolation.cgroups.files import MOUNTINFO, Group
+from agent.isolation.cgroups.teardown import CgroupKiller
 from agent.loopback.manager import remove_table
 from agent.os_level.sandbox import SUPERVISORS
 from agent.sandboxes.deletions import Deletions
@@ -36,6 +38,7 @@ from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock
 from mesos_py.base.prctl import become_subreaper
 from mesos_py.errors import InvalidValue
+from mesos_py.host.cgroup_mounts import choose_mounts, lineage, mounts_of, own_groups
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
@@ -62,9 +65,9 @@ async def clean_up(
     try:
         become_subreaper()
         ended = await _stop_warden(work_dir)
-        agent_id, leftovers, paused = _read(work_dir)
+        agent_id, leftovers, of_docker = _read(work_dir)
         leftovers |= pidfd_watcher.find_all(str(work_dir))
-        ended += await _kill_orphans(leftovers, paused)
+        ended += await _kill_orphans(leftovers, of_docker)
         if agent_id:
             facts = isolation.AgentFacts(agent_id, str(work_dir), Resources(), flags)
             for factory in isolation.resolve(isolators):
@@ -126,7 +129,7 @@ async def _stop_warden(work_dir: Path) -> int:
 
 
 def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], set[str]]:
-    """Return (agent id, running containers, ids of containers that 0.4.0 may have frozen).
+    """Return (agent id, running containers, ids of the containers of type DOCKER).
 
     All three come from the checkpoint, and are empty if the checkpoint is unreadable.
     """
@@ -152,8 +155,8 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], se
         found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
         if found is not None:
             leftovers[each.container_id] = found
-    paused = {task.executor.container_id for task in core.state.tasks.values() if task.loans}
-    return own.info.id.value if own is not None else "", leftovers, paused
+    of_docker = {x.container_id for x in saved if x.info and x.info.type == pb.ContainerInfo.DOCKER}
+    return own.info.id.value if own is not None else "", leftovers, of_docker
 
 
 class _NoIds:
@@ -166,15 +169,33 @@ class _NoIds:
         return b""
 
 
-async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess], paused: set[str]) -> int:
+def _thaw(container_id: str, pid: int) -> bool:
+    """Thaw the cgroup of a container's process. Return False if the agent created none. Blocks."""
+    # Read the cgroup from /proc, because the agent's flags may have changed since the launch.
+    paths: list[tuple[int, str]] = []
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        groups = own_groups(Path(f"/proc/{pid}/cgroup").read_text())
+        mounts = choose_mounts(mounts_of(MOUNTINFO.read_text()), groups)
+        for version, key in (1, "freezer"), (2, ""):
+            found = lineage(mounts, groups, key) if key in mounts else ()
+            paths += [(version, each) for each in found if container_id in Path(each).name]
+    for version, path in paths:
+        CgroupKiller(version).thaw(Group(path))
+    return bool(paths)
+
+
+async def _kill_orphans(
+    leftovers: dict[str, pidfd_watcher.LiveProcess], of_docker: set[str]
+) -> int:
     """Kill containers and wait for them to exit.
 
-    Containers that 0.4.0 froze must be thawed, because the cgroup v1 freezer delays SIGKILL.
+    Frozen containers must be thawed, because the cgroup v1 freezer delays SIGKILL. For example, an
+    agent leaves a container frozen if it dies while it tears the container's cgroup down.
     """
-    thawed = {name for name, found in leftovers.items() if thaw_cgroup(name, found.pid)}
+    thawed = {name for name, found in leftovers.items() if _thaw(name, found.pid)}
     empty = asyncio.Event()
-    # Do not wait for a paused Docker container, which exits only when dockerd removes it later.
-    remaining = {name for name in leftovers if name in thawed or name not in paused}
+    # Do not wait for dockerd's containers. A paused one exits only when dockerd removes it later.
+    remaining = {name for name in leftovers if name in thawed or name not in of_docker}
 
     def ended(container_id: str) -> None:
         remaining.discard(container_id)

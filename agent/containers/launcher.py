@@ -21,7 +21,6 @@ from agent.containers.posix.containers import Containers
 from agent.containers.posix.launches import Launches
 from agent.containers.supervisor import outcomes
 from agent.containers.supervisor.protocol import NOTIFY
-from agent.containers.warden import protocol
 from agent.containers.warden.link import WardenLink
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
@@ -66,9 +65,7 @@ class Launcher:
         volumes to other users.
         """
         self._fetcher = fetcher
-        self._warden = WardenLink(
-            work_dir, self, self._warden_connected, on_agent_loss, recovery_timeout_s
-        )
+        self._warden = WardenLink(work_dir, self, on_agent_loss, recovery_timeout_s)
         self._containers = containers = Containers(work_dir, events, fetcher, self._warden, images)
         self._launches = Launches(
             containers, events, fetcher, users, temp_dirs, private_volumes=private_volumes
@@ -99,11 +96,6 @@ class Launcher:
         """The process ID of the current warden, or 0 while there is none."""
         client = self._warden.client
         return client.pid if client is not None else 0
-
-    @property
-    def supports_kill_mode(self) -> bool:
-        """False while the warden of an older release, which ignores the mode, keeps running."""
-        return self._warden.version >= protocol.KILL_MODE_SINCE
 
     @property
     def isolator_runner(self) -> IsolatorRunner:
@@ -212,7 +204,3 @@ class Launcher:
 
     def warden_lost(self) -> None:
         recovery.adopt_all(self._containers)
-
-    def _warden_connected(self) -> None:
-        self.nested_processes.supported = self._warden.version >= protocol.NESTED_SINCE
-        self.signals.can_stop = self._warden.version >= protocol.STOPS_SINCE

@@ -24,8 +24,6 @@ class TaskSignals:
     def __init__(self, send: Callable[[list[Any]], None], flush: Callable[[], None]) -> None:
         self._send = send
         self._flush = flush
-        # Whether the warden's protocol version supports the "stop" message.
-        self.can_stop = True
         self.records: StopRecords | None = None
         # The "stop" message of each container, kept for resending if the warden is replaced.
         self._stops: dict[str, list[Any]] = {}
@@ -35,9 +33,8 @@ class TaskSignals:
     def stop(self, target: Target, number: int) -> None:
         """Ask the warden to stop a task, signaling its program before the children. Idempotent."""
         name, *where = target
-        self._stops[name] = ["stop", name, [number, *where]]
-        if self.records is not None:
-            self._stops[name].append(self.records.stop_options(name))
+        assert self.records is not None
+        self._stops[name] = ["stop", name, [number, *where], self.records.stop_options(name)]
         self._send(self._stops[name])
         self._flush()
 

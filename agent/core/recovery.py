@@ -242,7 +242,6 @@ class _Restorer:
             forced=saved.forced,
             killed=saved.killed,
             abandoned=saved.abandoned,
-            knows_volumes=saved.knows_volumes,
             devices={name: tuple(saved.devices[name].names) for name in sorted(saved.devices)},
             device_env=dict(saved.device_env),
             used=Consumption(used.peak_memory_bytes, used.user_seconds, used.system_seconds),

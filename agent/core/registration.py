@@ -11,7 +11,6 @@ from agent.core.resources import devices
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Stop, TaskKey
 from agent.core.state.records import role_of, task_message
-from agent.core.tasks import loans
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
@@ -30,7 +29,6 @@ CAPABILITIES: Final = (
 def register_call(s: AgentState, version: str, protocol_version: int) -> agent_pb2.Call:
     """Build a REGISTER call with all the state that a newly elected master needs."""
     s.devices.reported = devices.report(s)
-    s.reported_overdraft = any(task.loans for task in s.tasks.values()) and loans.debt(s) > 0
     register = agent_pb2.Call.Register(
         agent_info=s.info,
         tasks=[
@@ -55,7 +53,6 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         operations=s.operations,
         not_done=s.operations.dropped(),
         devices=s.devices.reported,
-        can_pause=True,
         slows_lenders=True,
         can_signal=True,
         can_extend=True,
@@ -153,12 +150,8 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
     # The master now has the agent's actual resources.
     s.blocked_volumes.clear()
     s.master = event.master_info
-    if not event.accepts_devices:
-        s.devices.reported = None
     has_limit = event.HasField("max_kill_grace_seconds")
     s.max_grace_s = event.max_kill_grace_seconds if has_limit else math.inf
-    if not event.accepts_pauses:
-        loans.end_all(s, now)
     s.updates.resume(now)
     s.operations.resume(now)
 

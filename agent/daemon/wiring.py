@@ -32,7 +32,6 @@ from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.prefetch import prefetch
 from agent.containers.probe_routing import create_prober
-from agent.containers.recovery import thawing
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
@@ -166,7 +165,6 @@ async def wire(
         launcher.images.link_sockets(executor_server.endpoint)
     if docker is not None and recovered.agent_id:
         docker.recover(recovered.agent_id, docker_saved)
-    await _finish_upgrade(core, launcher, docker)
     shell.accept_executors()
     http.executors.open(executors)
 
@@ -325,19 +323,6 @@ def _router(
 ) -> Router:
     credentials = ExecutorCredentials(base.work_dir, base.signer, base.guard.tls)
     return Router(launcher, docker, lambda spec: services.names.add_to(credentials.add_to(spec)))
-
-
-async def _finish_upgrade(
-    core: AgentCore, launcher: Launcher, docker: DockerLauncher | None
-) -> None:
-    """Deal with the warden and the frozen tasks that an older release may have left."""
-    if not launcher.supports_kill_mode:
-        core.state.info.task_features.remove("kill_mode")
-    for executor in [task.executor for task in core.state.tasks.values() if task.loans]:
-        if docker is not None and executor.container_id in docker:
-            docker.thaw(executor.container_id)
-        else:
-            await asyncio.to_thread(thawing.thaw, executor)
 
 
 def _templates(

@@ -140,7 +140,6 @@ class Call(_message.Message):
         MOVED_FIELD_NUMBER: _builtins.int
         HAS_HISTORY_FIELD_NUMBER: _builtins.int
         EXECUTOR_LAUNCHES_FIELD_NUMBER: _builtins.int
-        CAN_PAUSE_FIELD_NUMBER: _builtins.int
         SLOWS_LENDERS_FIELD_NUMBER: _builtins.int
         CAN_SIGNAL_FIELD_NUMBER: _builtins.int
         CAN_EXTEND_FIELD_NUMBER: _builtins.int
@@ -167,10 +166,8 @@ class Call(_message.Message):
         """Whether the agent ID was last registered from another origin."""
         has_history: _builtins.bool
         """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
-        can_pause: _builtins.bool
-        """Whether the agent handles PAUSE_TASK. It reports the loans in `tasks`."""
         slows_lenders: _builtins.bool
-        """Whether PAUSE_TASK only slows a task. An agent of 0.4.0 freezes the task."""
+        """Whether the agent handles PAUSE_TASK. It reports the loans in `tasks`."""
         can_signal: _builtins.bool
         """Whether the agent handles SIGNAL_TASK and `KillPolicy.stop`."""
         can_extend: _builtins.bool
@@ -255,7 +252,6 @@ class Call(_message.Message):
             moved: _builtins.bool = ...,
             has_history: _builtins.bool | None = ...,
             executor_launches: _abc.Iterable[Global___Call.ExecutorLaunch] | None = ...,
-            can_pause: _builtins.bool = ...,
             slows_lenders: _builtins.bool = ...,
             can_signal: _builtins.bool = ...,
             can_extend: _builtins.bool = ...,
@@ -265,7 +261,7 @@ class Call(_message.Message):
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "agent_info", b"agent_info", "has_history", b"has_history", "position", b"position", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_extend", b"can_extend", "can_hold_devices", b"can_hold_devices", "can_pause", b"can_pause", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "service_forwarding", b"service_forwarding", "slows_lenders", b"slows_lenders", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_history", b"_has_history", "access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "can_extend", b"can_extend", "can_hold_devices", b"can_hold_devices", "can_signal", b"can_signal", "capabilities", b"capabilities", "devices", b"devices", "draining", b"draining", "epoch", b"epoch", "executor_launches", b"executor_launches", "executors", b"executors", "frameworks", b"frameworks", "has_history", b"has_history", "instance", b"instance", "moved", b"moved", "not_done", b"not_done", "operations", b"operations", "origin", b"origin", "owners", b"owners", "position", b"position", "problems", b"problems", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "service_forwarding", b"service_forwarding", "slows_lenders", b"slows_lenders", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__has_history: _TypeAlias = _typing.Literal["has_history"]  # noqa: Y015
         _WhichOneofArgType__has_history: _TypeAlias = _typing.Literal["_has_history", b"_has_history"]  # noqa: Y015
@@ -434,8 +430,8 @@ class Call(_message.Message):
 
     @_typing.final
     class UpdateNetwork(_message.Message):
-        """Requires `Registered.accepts_network_usage`. Sent after each registration and when the usage
-        changes noticeably. An unset `usage` withdraws the previous report.
+        """Sent after each registration and when the usage changes noticeably. An unset `usage`
+        withdraws the previous report.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
@@ -501,7 +497,7 @@ class Call(_message.Message):
 
     @_typing.final
     class UpdateHealth(_message.Message):
-        """Requires `Registered.accepts_health`. Replaces the problems reported before."""
+        """Replaces the problems reported before."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -521,7 +517,7 @@ class Call(_message.Message):
 
     @_typing.final
     class UpdateDevices(_message.Message):
-        """Requires `Registered.accepts_devices`. Replaces the devices reported before."""
+        """Replaces the devices reported before."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -541,7 +537,7 @@ class Call(_message.Message):
 
     @_typing.final
     class UpdatePause(_message.Message):
-        """The reply of a 0.4.0 agent to PAUSE_TASK. Later masters ignore it."""
+        """No agent sends this."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -624,7 +620,7 @@ class Call(_message.Message):
     def update_network(self) -> Global___Call.UpdateNetwork: ...
     @_builtins.property
     def update_security_policy(self) -> _security_pb2.Status:
-        """Requires `Registered.accepts_security_status`. Sent when the status changes."""
+        """Sent when the status changes."""
 
     @_builtins.property
     def update_health(self) -> Global___Call.UpdateHealth: ...
@@ -739,15 +735,11 @@ class Event(_message.Message):
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
         accepts_network_usage: _builtins.bool
-        """Whether the master handles UPDATE_NETWORK."""
+        """A master sets all of these, because agents of the oldest supported release read them."""
         accepts_security_status: _builtins.bool
-        """Whether the master handles UPDATE_SECURITY_POLICY."""
         accepts_health: _builtins.bool
-        """Whether the master handles UPDATE_HEALTH."""
         accepts_devices: _builtins.bool
-        """Whether the master handles UPDATE_DEVICES."""
         accepts_pauses: _builtins.bool
-        """Whether the master knows of CPU loans. If not, the agent ends them."""
         max_kill_grace_seconds: _builtins.float
         """The longest grace period of any task or executor."""
         @_builtins.property
@@ -922,8 +914,8 @@ class Event(_message.Message):
 
     @_typing.final
     class PauseTask(_message.Message):
-        """Begins, prolongs or ends the CPU loan of a running command task. Requires `Register.can_pause`.
-        Later launches may use the CPUs of a lending task.
+        """Begins, prolongs or ends the CPU loan of a running command task. Later launches may use the
+        CPUs of a lending task.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
@@ -932,12 +924,9 @@ class Event(_message.Message):
         TASK_ID_FIELD_NUMBER: _builtins.int
         SECONDS_FIELD_NUMBER: _builtins.int
         MESSAGE_FIELD_NUMBER: _builtins.int
-        SEQUENCE_FIELD_NUMBER: _builtins.int
         seconds: _builtins.float
         """The loan ends after this long, even without a master. 0 ends it now."""
         message: _builtins.str
-        sequence: _builtins.int
-        """Used only by 0.4.0."""
         @_builtins.property
         def framework_id(self) -> _types_pb2.FrameworkID: ...
         @_builtins.property
@@ -949,11 +938,10 @@ class Event(_message.Message):
             task_id: _types_pb2.TaskID | None = ...,
             seconds: _builtins.float = ...,
             message: _builtins.str = ...,
-            sequence: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "task_id", b"task_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "message", b"message", "seconds", b"seconds", "sequence", b"sequence", "task_id", b"task_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "message", b"message", "seconds", b"seconds", "task_id", b"task_id"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

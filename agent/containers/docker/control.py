@@ -13,7 +13,7 @@ from agent.containers.docker.engine import Engine, EngineError, EngineRejected, 
 from agent.containers.docker.exit_status import ContainerState
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, Phase
-from agent.containers.docker.retries import MAX_RETRY_S, Attempts
+from agent.containers.docker.retries import MAX_RETRY_S
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.signals import TaskSignals
 from agent.core.state.effects import Signal
@@ -73,7 +73,7 @@ class ContainerControl:
     async def _signal(self, container: Container) -> None:
         number, signals = int(container.signal_number or Signal.KILL), self.signals
         is_ordered = container.signal is Signal.TERM and container.stop_signal is not None
-        if is_ordered and container.target is not None and signals and signals.can_stop:
+        if is_ordered and container.target is not None and signals is not None:
             signals.stop(container.target, number)
         else:
             await self._engine.kill(container.docker_id, number)
@@ -104,15 +104,6 @@ class ContainerControl:
                 async with asyncio.timeout(None if term_delivered else pause_s):
                     await container.kill_requested.wait()
             pause_s = next_delay_s(pause_s, MAX_RETRY_S)
-
-    async def unpause(self, container: Container) -> None:
-        """Resume a paused container, and retry until dockerd has done so."""
-        async for _ in Attempts():
-            with contextlib.suppress(EngineError):
-                found = await self._engine.inspect(container.docker_id)
-                if found is None or not found.is_paused:
-                    return
-                await self._engine.unpause(container.docker_id)
 
     def apply(self, container: Container) -> None:
         """Update the container's limits in the background to match its current resources."""

@@ -156,9 +156,6 @@ class Engine:
     async def kill(self, docker_id: str, number: int) -> None:
         await self._call(lambda client: client.kill(docker_id, number))
 
-    async def unpause(self, docker_id: str) -> None:
-        await self._call(lambda client: client.unpause(docker_id))
-
     async def remove(self, docker_id: str) -> None:
         """Force-remove a container and its anonymous volumes."""
         await self._call(lambda client: client.remove_container(docker_id, v=True, force=True))

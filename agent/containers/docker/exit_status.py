@@ -33,10 +33,6 @@ class ContainerState:
         return self.status in ("running", "paused", "restarting")
 
     @property
-    def is_paused(self) -> bool:
-        return self.status == "paused"
-
-    @property
     def is_new(self) -> bool:
         """Whether the container was created but never started."""
         return self.status == "created"

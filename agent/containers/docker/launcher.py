@@ -227,12 +227,6 @@ class DockerLauncher:
         container = self._containers.get(container_id)
         return {MAIN: container.target} if container and container.target else None
 
-    def thaw(self, container_id: str) -> None:
-        """Unpause a recovered container, if an agent of 0.4.0 has left it paused."""
-        if (container := self._containers.get(container_id)) is not None:
-            container.must_thaw = True
-            container.changed.set()
-
     def update(self, container_id: str, resources: Resources) -> None:
         container = self._containers.get(container_id)
         if container is not None:
@@ -431,8 +425,6 @@ class DockerLauncher:
             self._spawn(self._control.kill_until_gone(container))
         self._control.apply(container)
         while found is not None and found.alive:
-            if found.is_paused and container.must_thaw:
-                self._spawn(self._control.unpause(container))
             await container.changed.wait()
             container.changed.clear()
             found = await retry_forever(lambda: self._engine.inspect(docker_id))

@@ -31,8 +31,7 @@ RECENT: Final = 512
 _CLOCK_SAMPLES: Final = 64
 # stdout and stderr entries can be stored out of timestamp order.
 _SKEW_S: Final = 1
-# Version 1 is a bare JSON array, the only form that older agents can read after a rollback.
-# Later versions must be objects with a "format" key.
+# The file is a bare JSON array. Another format must be an object with a "format" key.
 POSITIONS_FORMAT: Final = 1
 
 

@@ -53,7 +53,6 @@ class Container:
     applying: bool = False
     # Whether dockerd failed or ignored the last request.
     stuck: bool = False
-    must_thaw: bool = False
     oom_kills: int = 0
     copier: LogCopier | None = None
 

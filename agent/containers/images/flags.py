@@ -36,10 +36,6 @@ def _check_registries(urls: tuple[str, ...]) -> None:
         parse_registry_url(url)
 
 
-# The next two flags are validated only if the image store is enabled, because releases up to 0.2.0
-# accepted any value for them.
-
-
 def read_gc_config(given: str) -> GcConfig:
     """Read `--image-gc-config`, which is JSON or a path. Raises InvalidValue."""
     if not given.lstrip().startswith("{"):
@@ -50,12 +46,12 @@ def read_gc_config(given: str) -> GcConfig:
         raise InvalidValue("image-gc-config", given, str(error)) from None
 
 
-def read_registry(given: str) -> str:
-    """Read `--docker-registry`. Raises InvalidValue."""
-    try:
-        return parse_registry_url(given)
-    except ValueError as error:
-        raise InvalidValue("docker-registry", given, str(error)) from None
+def _check_registry(url: str) -> None:
+    parse_registry_url(url)
+
+
+def _check_gc_config(given: str) -> None:
+    read_gc_config(given)
 
 
 _PROVIDERS: Final = replace(flags.text_list, parse=_parse_providers)
@@ -98,6 +94,7 @@ class ImageFlags:
     docker_registry: str = flag(
         DOCKER_HUB,
         kind=flags.text,
+        check=_check_registry,
         group=_GROUP,
         help=(
             "Registry for image names that have none, as HOST[:PORT] or a URL; http:// marks it "
@@ -128,6 +125,7 @@ class ImageFlags:
     image_gc_config: str = flag(
         "{}",
         kind=json_or_path,
+        check=_check_gc_config,
         group=_GROUP,
         help="Fraction of the disk to keep free by removing unused images, and images to keep",
     )

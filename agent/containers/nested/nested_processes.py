@@ -15,10 +15,6 @@ from mesos_py.errors import Refused
 Stdio = tuple[str, str, str]
 OnExit = Callable[[Exit], None]
 
-_TOO_OLD: Final = (
-    "the warden was started by an earlier version without nested containers; drain and restart "
-    "the agent"
-)
 _LOST: Final = "the warden exited"
 
 
@@ -39,8 +35,6 @@ class NestedProcesses:
     def __init__(self, send: Callable[[list[Any]], None]) -> None:
         self._send = send
         self._running: dict[str, _Running] = {}
-        # False if the warden predates nested containers.
-        self.supported = True
 
     def start(
         self, request: StartRequest, container_id: str, stdio: Stdio | None, ended: OnExit
@@ -50,8 +44,6 @@ class NestedProcesses:
         If `stdio` is None, output goes to a new sandbox. If the start fails, the future raises
         Refused; otherwise `ended` is called once when all the processes have exited.
         """
-        if not self.supported:
-            raise Refused(_TOO_OLD)
         started: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._running[request["id"]] = _Running(ended, started)
         self._send(["within", request, [container_id, stdio]])

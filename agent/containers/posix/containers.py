@@ -157,10 +157,9 @@ class Containers:
             images = self.images_of(container_id)
             default = images.stop_signal(container_id) if images else ""
             number = SIGNALS.get(container.stop_signal or default, number)
-            if self.signals.can_stop:
-                self.orphans.spare(container_id)
-                self.signals.stop(self.target(container), number)
-                return
+            self.orphans.spare(container_id)
+            self.signals.stop(self.target(container), number)
+            return
         if container_id in self.orphans:
             self.orphans.signal(container_id, number)
         else:

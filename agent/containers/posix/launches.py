@@ -13,7 +13,6 @@ from agent.containers.events import ProbedContainerEvents, requester_of
 from agent.containers.posix.containers import STOPPED, Containers, Phase, TrackedContainer
 from agent.containers.start_requests import start_request
 from agent.containers.supervisor.plans import build_plan
-from agent.containers.warden import protocol
 from agent.core.state.effects import ContainerSpec
 from agent.core.tasks import sidecars
 from agent.core.tasks.nested import terminal_size
@@ -27,7 +26,7 @@ from agent.sandboxes.temporary import TempDirs
 from agent.sharing.requester import Requester
 from agent.venvs import steps
 from agent.volumes.links import VolumeLinks
-from mesos_py.errors import MesosPyError, Refused
+from mesos_py.errors import MesosPyError
 from mesos_py.model.images import has_image
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import PIPED_LABEL
@@ -115,11 +114,7 @@ class Launches:
         user = self._users.find(spec.user)
         info = spec.container or pb.ContainerInfo()
         terminal_size("container.tty_info", info.tty_info)  # validates
-        if info.HasField("tty_info") and self._warden.version < protocol.RELAY_SINCE:
-            raise Refused("container.tty_info: the warden is too old; drain and restart the agent")
         if spec.has_label(STDIN_LABEL):
-            if self._warden.version < protocol.STDIN_SINCE:
-                raise Refused("the warden is too old to forward stdin; drain and restart the agent")
             self._containers.stdin.prepare()
         has_mounts = info.volumes or spec.volumes or sidecars.uses_images(spec)
         if not (self._containers.isolator_runner.active or has_mounts):
@@ -196,8 +191,6 @@ class Launches:
             request["tty"] = (size.rows, size.columns)
         elif spec.has_label(PIPED_LABEL):
             request["piped"] = True
-            if self._warden.version < protocol.RELAY_SINCE:
-                log.warning("warden is too old for piped output", container=spec.container_id)
         if spec.has_label(STDIN_LABEL):
             request["stdin"] = self._containers.stdin.reserve(spec.container_id)
         if (images := self._containers.images_of(spec.container_id)) is None:

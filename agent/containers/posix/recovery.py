@@ -19,7 +19,6 @@ from agent.containers.posix.containers import STOPPED, Containers, Phase, Tracke
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
-from agent.containers.warden import protocol
 from agent.containers.warden.client import attach
 from agent.core.recovery import SavedContainer
 from agent.core.state.records import Exit
@@ -41,7 +40,6 @@ async def recover(c: Containers, saved: Sequence[SavedContainer]) -> None:
     if c.images is not None:
         await c.images.start(saved)
     attached = await asyncio.to_thread(attach, c.work_dir)
-    c.signals.can_stop = attached is None or attached.version >= protocol.STOPS_SINCE
     since: list[list[Any]] = []
     if attached is None:
         known = await asyncio.to_thread(reconcile.from_results_file, c.work_dir)

@@ -138,8 +138,7 @@ class Supervisor:
 
     def _start_sidecars(self, *, before: str) -> None:
         for program in self._plan["sidecars"]:
-            # An agent that has not restarted since an upgrade writes plans without this key.
-            if program.get("before", "") != before:
+            if program["before"] != before:
                 continue
             if not self._may_start():
                 return

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
 from typing import Any
 
-from agent.containers.warden import protocol
 from agent.containers.warden.client import Attached, Listener, WardenClient
 from agent.containers.warden.server import OnAgentLoss
 from mesos_py.telemetry import logs
@@ -25,7 +23,6 @@ class WardenLink:
 
     Attributes:
         client: The connection to the current warden, if there is one.
-        version: The protocol version of the current or last warden.
         is_inherited: Whether the warden was started by an earlier run of this agent.
     """
 
@@ -33,17 +30,14 @@ class WardenLink:
         self,
         work_dir: str,
         listener: Listener,
-        on_connected: Callable[[], None],
         on_agent_loss: OnAgentLoss,
         recovery_timeout_s: float,
     ) -> None:
         self._work_dir = work_dir
         self._listener = listener
-        self._on_connected = on_connected
         self._on_agent_loss = on_agent_loss
         self._recovery_timeout_s = recovery_timeout_s
         self.client: WardenClient | None = None
-        self.version = protocol.VERSION
         self.is_inherited = False
         self._queued: list[list[Any]] = []
         self._losses_s: deque[float] = deque(maxlen=QUICK_RESTARTS)
@@ -53,7 +47,7 @@ class WardenLink:
         """Start a new warden. Raises OSError."""
         client = WardenClient(self._listener)
         await client.start(self._work_dir, self._on_agent_loss, self._recovery_timeout_s)
-        self._use(client, protocol.VERSION)
+        self._use(client)
 
     async def take_over(self, attached: Attached) -> None:
         """Continue with the warden of an earlier run of this agent."""
@@ -61,11 +55,10 @@ class WardenLink:
         await client.take_over(attached)
         client.send(["on_agent_loss", self._on_agent_loss.value, self._recovery_timeout_s])
         self.is_inherited = True
-        self._use(client, attached.version)
+        self._use(client)
 
-    def _use(self, client: WardenClient, version: int) -> None:
-        self.client, self.version = client, version
-        self._on_connected()
+    def _use(self, client: WardenClient) -> None:
+        self.client = client
         for message in self._queued:
             client.send(message)
         self._queued.clear()

@@ -4,8 +4,8 @@ Agent to warden:
 
     ["start", request]                       start a container (see spawn.StartRequest)
     ["signal", id, number]                   signal all processes of a container or probe
-    ["stop", id, [number, pid, ticks, init]] stop a container of any runtime (see ordered_stops)
-    ["stop", id, [...], [mode, grace]]       the same, with "signalled" replies, since version 7
+    ["stop", id, [number, pid, ticks, init], [mode, grace]]
+                                             stop a container of any runtime (see ordered_stops)
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
     ["forget", id]                           drop a result that the agent has checkpointed
@@ -16,7 +16,7 @@ Warden to agent:
 
     ["started", id, pid]
     ["failed", id, reason]                   the container could not be started
-    ["used", id, [bytes, user, system]]      precedes "ended"; older agents ignore it
+    ["used", id, [bytes, user, system]]      precedes "ended"
     ["ended", id, status]                    all its processes exited; the wait status
     ["probing", id, pid]                     a probe or nested container started
     ["probed", id, [status, output, reason]] it exited, or failed to start (status null)
@@ -42,18 +42,10 @@ from typing import Any, Final
 _LENGTH: Final = struct.Struct(">I")
 # Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
-# Protocol version. After an upgrade, the agent may talk to an older warden.
+# A warden outlives upgrades of the agent, so it reports its protocol version.
 VERSION: Final = 7
-# The first version with nested containers.
-NESTED_SINCE: Final = 2
-# The first version that gives tasks a terminal or pipes.
-RELAY_SINCE: Final = 3
-# The first version of the warden protocol that supports forwarding stdin to tasks.
-STDIN_SINCE: Final = 4
-# The first protocol version with the "stop" message, which signals a program before its children.
-STOPS_SINCE: Final = 6
-# The first protocol version whose "stop" message has a kill mode.
-KILL_MODE_SINCE: Final = 7
+# The protocol version of release `OLDEST_PEER`. The agent does not take over a warden below it.
+OLDEST_VERSION: Final = 7
 # The error for launches that were still queued when the agent disconnected.
 AGENT_EXITED: Final = "the agent exited before the container was started"
 # Files in the work directory: the socket for a restarted agent, and the results that the warden

@@ -92,8 +92,6 @@ class Warden:
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
         self._stops = OrderedStops(self._on_signalled)
-        # Whether the agent is new enough to understand "signalled".
-        self._reports_signals = False
         # The exit statuses of containers whose main process exited during a graceful stop. Each
         # status is held back until `_stops` finds that the container's other processes have exited
         # too.
@@ -139,7 +137,7 @@ class Warden:
             self._on_exit(container_id, self._outlived.pop(container_id))
 
     def _on_signalled(self, container_id: str, text: str) -> None:
-        if self._reports_signals and self._link is not None:
+        if self._link is not None:
             self._replies.append(["signalled", container_id, text])
 
     def _is_idle(self) -> bool:
@@ -293,12 +291,10 @@ class Warden:
         elif message[0] == "signal":
             self._signal(message[1], message[2])
         elif message[0] == "stop":
-            number, *where = message[2]
+            (number, *where), (mode, grace_s) = message[2:4]
             self._processes.spare(message[1])
-            self._reports_signals = len(message) > 3
-            options = message[3] if self._reports_signals else ()
             leaders = frozenset(map(self._processes.pid_of, self._probes.all()))
-            order = Order(number, *options)._replace(leaders=leaders)
+            order = Order(number, mode, grace_s, leaders)
             self._stops.begin(Target(message[1], *where), order)
         elif message[0] == "forget":
             self._results.pop(message[1], None)
@@ -423,7 +419,7 @@ class Warden:
             self._replies.extend(self._with_usage(answer))
 
     def _with_usage(self, *results: list[Any]) -> list[list[Any]]:
-        # The usage comes first, because an older agent keeps the last message for each container.
+        # The usage comes first, so that the agent has it when it reports the exit.
         used = [["used", each[1], self._used[each[1]]] for each in results if each[1] in self._used]
         return [*used, *results]
 

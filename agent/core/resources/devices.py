@@ -126,7 +126,7 @@ def settle(s: AgentState, now: Now) -> None:
                 executors.shut_down(s, executor, now)
     for container_id, spec in list(pool.waiting.items()):
         _advance(s, s.containers[container_id], spec, now)
-    if s.registered and pool.reported is not None and (current := report(s)) != pool.reported:
+    if s.registered and (current := report(s)) != pool.reported:
         pool.reported = current
         update = agent_pb2.Call.UpdateDevices(devices=current)
         s.send(agent_pb2.Call(type=agent_pb2.Call.UPDATE_DEVICES, update_devices=update))

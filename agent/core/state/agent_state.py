@@ -121,9 +121,6 @@ class AgentState:
         self.moved = False
         # The master's --max-kill-grace.
         self.max_grace_s = math.inf
-        # Whether the tasks in the last REGISTER held more CPUs than the agent has. This happens
-        # while a task lends its CPUs to other tasks.
-        self.reported_overdraft = False
         self.effects: list[Effect] = []
         self.timers: Timers[tuple[str, ...]] = Timers()
         self.journal = Journal()

@@ -113,9 +113,8 @@ class DevicePool:
         # The containers that hold devices, and the launches that wait for devices, by container id.
         self.holders: dict[str, Executor] = {}
         self.waiting: dict[str, ContainerSpec] = {}
-        # The devices last reported to the master, or None if the master does not accept device
-        # updates.
-        self.reported: list[pb.AgentDevice] | None = None
+        # The devices last reported to the master.
+        self.reported: list[pb.AgentDevice] = []
         self._numbered = {
             name: [Device(name, f"{name}={index}", (str(index),)) for index in range(count)]
             for name, count in self.counts.items()

@@ -150,7 +150,6 @@ def _container(executor: Executor) -> bytes:
         forced=executor.forced,
         killed=executor.killed,
         abandoned=executor.abandoned,
-        knows_volumes=executor.knows_volumes,
     )
     _set_owner(record.owner, executor)
     fill_usage(record.total_usage, executor)

@@ -310,8 +310,6 @@ class Executor:
     subscribed: bool = False
     # Whether it has subscribed to this run of the agent.
     subscribed_this_run: bool = False
-    # Whether this default executor can link volumes. One started by an older agent cannot.
-    knows_volumes: bool = False
     # During termination: the deadline, whether SIGKILL was sent, and the reason.
     deadline_s: float | None = None
     forced: bool = False

@@ -211,7 +211,6 @@ def _start_executor(
     executor.resources = Resources.from_proto("executor.resources", info.resources)
     holders: list[pb.TaskInfo | pb.ExecutorInfo] = [info, *initial_tasks]
     if executor.default:
-        executor.knows_volumes = True
         spec = _default_spec(s, executor, holders)
     else:
         spec = _spec(s, executor, info.command, holders)
@@ -293,8 +292,6 @@ def _start_group(
             text = f"executor {executor_id!r} has ended"
             raise _Refused(pb.TaskStatus.REASON_EXECUTOR_TERMINATED, text)
         executor = _start_executor(s, framework, executor_id, infos)
-    elif executor.default and not executor.knows_volumes:
-        _refuse_volumes(executor, infos)
     group = s.ids.container_id()
     tasks: list[Task] = []
     for info, resources in zip(infos, found, strict=True):
@@ -307,16 +304,6 @@ def _start_group(
         tasks.append(task)
     if executor.connected:
         executors.deliver(s, executor, tasks, now)
-
-
-def _refuse_volumes(executor: Executor, infos: Sequence[pb.TaskInfo]) -> None:
-    for info in infos:
-        if info.container.volumes or mounts_in(info.resources):
-            text = (
-                f"executor {executor.key[1]!r} was started before an upgrade and does not support"
-            )
-            text += f" volumes (requested by task {info.task_id.value!r}): use a new executor"
-            raise _Refused(pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, text, state=pb.TASK_FAILED)
 
 
 # --- Helpers -------------------------------------------------------------------------------------

@@ -31,12 +31,6 @@ def on_order(s: AgentState, order: agent_pb2.Event.PauseTask, now: Now) -> None:
         _lend(s, task, order.seconds, now, order.message)
 
 
-def end_all(s: AgentState, now: Now) -> None:
-    """End all loans, for a master that does not know of them."""
-    for task in s.tasks.values():
-        _lend(s, task, 0.0, now)
-
-
 def _lend(s: AgentState, task: Task, seconds: float, now: Now, message: str = "") -> None:
     """Lend a task's CPUs for `seconds` from now, or end its loan if that is 0."""
     if not (seconds > 0 or task.is_lending):

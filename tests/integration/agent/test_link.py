@@ -152,9 +152,6 @@ class Registering:
 
     def link_lost(self) -> None: ...
 
-    def reported_overdraft(self) -> bool:
-        return False
-
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None: ...
 
 

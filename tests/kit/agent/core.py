@@ -134,10 +134,8 @@ class AgentWorld:
         self.effects.extend(new)
         return new
 
-    def register(self, agent_id: str = "A1", *, accepts_pauses: bool = True) -> None:
-        registered = Event.Registered(
-            agent_id=pb.AgentID(value=agent_id), accepts_devices=True, accepts_pauses=accepts_pauses
-        )
+    def register(self, agent_id: str = "A1") -> None:
+        registered = Event.Registered(agent_id=pb.AgentID(value=agent_id))
         self.master(Event(type=Event.REGISTERED, registered=registered))
 
     def master(self, event: Event) -> list[Effect]:

@@ -139,7 +139,6 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         registered = Event.Registered(
             agent_id=pb.AgentID(value=call.agent_info.id.value or self.agent_id),
             ping_timeout_seconds=self.ping_timeout_s,
-            accepts_pauses=True,
         )
         self.send(Event(type=Event.REGISTERED, registered=registered))
         if self.greeting is not None:

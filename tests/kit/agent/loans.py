@@ -126,7 +126,7 @@ class LoanContract:
 
     @pytest.fixture
     def freeze(self):
-        """Return a function that freezes the task as an agent of 0.4.0 did."""
+        """Return a function that freezes the task behind the agent's back."""
 
         def stop(host):
             main = psutil.Process(host.pid)
@@ -136,20 +136,18 @@ class LoanContract:
 
         return stop
 
-    async def test_lender_keeps_running_and_a_restarted_agent_thaws_it(self, host, freeze):
+    async def test_lender_keeps_running_and_a_restarted_agent_reports_the_loan(self, host):
         await host.start_busy()
         await host.lend()
         await host.until_busy()
         await host.kill_with_warden()
-        freeze(host)
         await host.start(*host.flags)
         assert any(each.pause.paused for each in host.master.registrations[-1].tasks)
         await host.until_busy()
 
     @pytest.mark.extended
-    async def test_cleanup_kills_a_task_that_an_old_agent_left_frozen(self, host, freeze):
+    async def test_cleanup_kills_a_frozen_task(self, host, freeze):
         await host.start_busy()
-        await host.lend()
         await host.kill_with_warden()
         freeze(host)
         await host.close(*host.flags)

@@ -262,7 +262,6 @@ class FakeAgent:
                 protocol_version=1,
                 capabilities=[pb.AgentInfo.Capability(type=each) for each in self.capabilities],
                 draining=self.draining,
-                can_pause=True,
                 slows_lenders=self.slows_lenders,
                 **{"version": VERSION} | fields,
             ),

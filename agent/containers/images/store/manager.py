@@ -10,14 +10,18 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.containers.images.flags import read_gc_config, read_registry
+from agent.containers.images.flags import read_gc_config
 from agent.containers.images.store.cache import Cache
 from agent.containers.images.store.concurrency import in_thread
 from agent.containers.images.store.core import references
 from agent.containers.images.store.core.catalog import ANONYMOUS, Proof, Record
 from agent.containers.images.store.core.logins import Login, decode_config, select_login
 from agent.containers.images.store.core.manifests import ImageConfig
-from agent.containers.images.store.core.references import Reference, parse_reference
+from agent.containers.images.store.core.references import (
+    Reference,
+    parse_reference,
+    parse_registry_url,
+)
 from agent.containers.images.store.directory import StoreDirectory
 from agent.containers.images.store.puller import Puller
 from agent.containers.images.store.resolver import Resolver, host_platform
@@ -75,7 +79,7 @@ class ImageStore:
     """The images in WORK_DIR/images. All methods but `stored` run on the event loop."""
 
     def __init__(self, flags: Mapping[str, Any], work_dir: str, metrics: Metrics) -> None:
-        self._registry = read_registry(flags["docker_registry"])
+        self._registry = parse_registry_url(flags["docker_registry"])
         self._docker_config = flags["docker_config"]
         self._policy = flags["docker_pull_policy"]
         self._timeout_s = flags["docker_pull_timeout_s"]

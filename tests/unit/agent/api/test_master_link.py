@@ -77,9 +77,9 @@ async def test_agent_looks_up_the_leader_only_when_it_is_ready_to_register():
     await asyncio.wait([running])
 
 
-def register(link, *, accepts):
+def register(link):
     link._conversation = talk = Talk()
-    registered = agent_pb2.Event.Registered(accepts_network_usage=accepts)
+    registered = agent_pb2.Event.Registered()
     event = agent_pb2.Event(type=agent_pb2.Event.REGISTERED, registered=registered)
     assert link._handle_register_reply(agent_pb2.Events(events=[event]), talk) is None
 
@@ -95,18 +95,10 @@ def network_reports(link, *rates):
 async def test_network_usage_is_sent_after_each_registration_and_on_change():
     link = MasterLink(None, None, Backoff(1, 1, lambda: 0.5), "this run")
     assert network_reports(link, 50, 0) == []
-    register(link, accepts=True)
+    register(link)
     assert network_reports(link) == [0]
     # Small changes add up, because they are compared with the last report.
     assert network_reports(link, 2, 4, 6, 8) == [6]
-    register(link, accepts=True)
+    register(link)
     assert network_reports(link) == [8]
     assert network_reports(link, None, None, 8) == [None, 8]
-
-
-async def test_network_usage_is_not_sent_to_an_older_master():
-    link = MasterLink(None, None, Backoff(1, 1, lambda: 0.5), "this run")
-    register(link, accepts=True)
-    assert network_reports(link, 100) == [100]
-    register(link, accepts=False)
-    assert network_reports(link, 500, None) == []

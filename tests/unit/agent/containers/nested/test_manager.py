@@ -445,13 +445,6 @@ async def test_numbers_of_running_and_retained_exited_nested_containers_are_capp
     assert await over(scene, "a") == await over(scene, "c") == Exit(0)
 
 
-async def test_nested_launch_is_rejected_if_the_warden_is_too_old(scene):
-    scene.host.nested_processes.supported = False
-    with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version without"):
-        await scene.launch("a")
-    assert scene.host.sent == []
-
-
 async def test_warden_loss_fails_pending_nested_launches_and_ends_running_containers(scene):
     await scene.launch("a")
     scene.host.silent = True

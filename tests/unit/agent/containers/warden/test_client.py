@@ -5,19 +5,14 @@ from __future__ import annotations
 import asyncio
 import socket
 
-import pytest
-
 from agent.containers.warden import protocol
 from agent.containers.warden.client import BUSY_STARTS, Attached, WardenClient
 
 
-@pytest.mark.parametrize(("version", "can"), [(1, False), (protocol.VERSION, True)])
-def test_nested_container_support_depends_on_the_version_that_the_warden_reports(version, can):
-    messages = [["have", "c1", 7], ["ended", "c2", 0], ["ready", version], ["started", "c3", 8]]
+def test_version_of_a_warden_is_read_from_its_ready_message():
+    messages = [["have", "c1", 7], ["ended", "c2", 0], ["ready", 5], ["started", "c3", 8]]
     with socket.socket(socket.AF_UNIX) as link:
-        found = Attached(link, 1, messages, protocol.Unpacker()).version
-    assert found == version
-    assert (found >= protocol.NESTED_SINCE) is can
+        assert Attached(link, 1, messages, protocol.Unpacker()).version == 5
 
 
 STARTED, ENDED = ["started", "c0", 7], ["ended", "c0", 0]

@@ -2,9 +2,8 @@
 
 import pytest
 
-from agent.core.state.journal import Kind
 from agent.core.state.records import SandboxLocation
-from mesos_py.v1 import agent_pb2, checkpoint_pb2, executor_pb2
+from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, executor_info, for_executor, status
 
@@ -161,29 +160,6 @@ def test_recovered_default_executor_accepts_groups_with_sandbox_volumes(world):
     world.register()
     world.subscribe("ex")
     world.run_group(*with_directory("b"), new=())
-    assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
-
-
-def test_executor_started_before_an_upgrade_gets_no_tasks_with_volumes(world):
-    running(world, "a")
-    (record,) = [each for each in world.records if each[0] is Kind.CONTAINER]
-    saved = checkpoint_pb2.Container.FromString(world.records[record])
-    saved.ClearField("knows_volumes")
-    world.records[record] = saved.SerializeToString()
-    for _ in range(2):  # the rewritten record says the same
-        world.restart()
-        world.register()
-        world.subscribe("ex")
-    world.run_group(*group("b"), *with_directory("c"), new=())
-    for task_id in ("b", "c"):
-        last = world.last(task_id)
-        failed = (pb.TASK_FAILED, pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED)
-        assert (last.state, last.reason) == failed
-        assert last.message == (
-            "executor 'ex' was started before an upgrade and does not support volumes"
-            " (requested by task 'c'): use a new executor"
-        )
-    world.run_group(*group("d"), new=())
     assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
 
 

@@ -65,9 +65,8 @@ def test_only_the_lender_and_the_borrower_cede_cpus(world):
         lambda world: world.ended("neighbour"),
         lambda world: world.kill("t", 30),
         lambda world: world.advance(600),
-        lambda world: world.register(accepts_pauses=False),
     ],
-    ids=["order", "nan", "borrower-ends", "room", "kill", "expiry", "old-master"],
+    ids=["order", "nan", "borrower-ends", "room", "kill", "expiry"],
 )
 def test_lender_gets_its_weight_back(world, event):
     borrow(world)

@@ -13,16 +13,22 @@ from mesos_py.errors import InvalidValue
 GB = 2**30
 
 
-def test_unusable_store_flags_only_warn_on_an_agent_without_a_store():
-    given = {
-        "docker-registry": "/images",
-        "image-gc-config": "/absent",
-        "master": "m:1",
-        "work-dir": "/absent",
-    }
+@pytest.mark.parametrize(
+    ("name", "invalid", "valid"),
+    [
+        ("docker-registry", "/images", "registry.example"),
+        ("image-gc-config", "/absent", '{"image_disk_headroom": 0.2}'),
+    ],
+)
+def test_agent_without_a_store_refuses_an_invalid_store_flag_and_warns_of_a_valid_one(
+    name, invalid, valid
+):
+    given = {"master": "m:1", "work-dir": "/absent"}
+    with pytest.raises(InvalidValue, match=name):
+        flags.load(AgentFlags, "X_", command_line=given | {name: invalid})
     warnings = []
-    review(flags.load(AgentFlags, "X_", command_line=given), warnings.append)
-    assert sum("no effect unless --image-providers" in each for each in warnings) == 2
+    review(flags.load(AgentFlags, "X_", command_line=given | {name: valid}), warnings.append)
+    assert sum("no effect unless --image-providers" in each for each in warnings) == 1
 
 
 def test_mesos_gc_config_is_read_inline_and_from_a_file(tmp_path):
