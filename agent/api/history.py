@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.api.access.logins import Context, ExecutorCaller, Logins
-from agent.checkpoint.history import AgentHistory
+from agent.checkpoint.history.store import AgentHistory
 from agent.core.state.agent_state import AgentState
 from agent.core.state.task_details import fill_details
 from mesos_py.errors import MesosPyError

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.checkpoint.clones import require_no_local_original
+from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_checkpoint
 from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
@@ -105,6 +106,7 @@ def _forget(work_dir: Path, keep_reserved: bool) -> None:
         delete_checkpoint(work_dir)
         return
     try:
+        migrate(work_dir)
         Checkpoint(work_dir).end()
     except (InvalidValue, CheckpointUnwritable) as error:
         reason = error.reason if isinstance(error, InvalidValue) else str(error)
@@ -134,6 +136,7 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess], se
     All three come from the checkpoint, and are empty if the checkpoint is unreadable.
     """
     try:
+        migrate(work_dir)
         checkpoint = Checkpoint(work_dir)
         try:
             # Skip reservations: they do not affect containers and may be corrupt.

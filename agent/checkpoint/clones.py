@@ -29,7 +29,7 @@ def require_no_local_original(work_dir: Path, saved: checkpoint_pb2.Agent | None
 
     An agent that starts from the copy could kill the original agent's tasks.
     """
-    if saved is None or saved.origin in ("", origin_of(work_dir)):
+    if saved is None or saved.origin == origin_of(work_dir):
         return
     original = Path(saved.work_dir)
     with contextlib.suppress(OSError):

@@ -12,10 +12,11 @@ import contextlib
 import sqlite3
 import threading
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from agent.checkpoint.copies import remove_database
 from agent.core.recovery import Record
 from agent.core.state.journal import DURABLE_KINDS, Change, Kind
 from mesos_py.base.full_disk import is_disk_full
@@ -25,14 +26,9 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.checkpoint")
 
 NAME: Final = "checkpoint.sqlite"
-# Highest supported version. It also covers the sandbox and volume directory layouts and the Docker
-# labels. Adding a field to a record does not need a new version.
-FORMAT: Final = 3
-# Same schema as version 1. Set on the first reservation, to lock out older agents, which would
-# offer the reserved resources to any role.
-_FORMAT_RESERVED: Final = 2
-# Likewise, set when the first persistent volume is created.
-_FORMAT_VOLUMES: Final = 3
+# The format also covers the sandbox and volume directory layouts and the Docker labels. A change
+# needs a step in migrate.py, unless it adds a field whose default suits the existing records.
+FORMAT: Final = 4
 # ASCII "mpca". Distinguishes the file from other SQLite databases.
 _APPLICATION_ID: Final = 0x6D706361
 # Number of transactions between background WAL checkpoints.
@@ -65,22 +61,14 @@ class Checkpoint:
     def __init__(self, work_dir: Path) -> None:
         """Open or create the database.
 
-        Raises InvalidValue if the file is corrupt, too new or not an agent checkpoint, and
-        its subclass DiskFull if there is no space.
+        Raises InvalidValue if the file is corrupt, has another format or is not an agent
+        checkpoint, and its subclass DiskFull if there is no space.
         """
         self.path = work_dir / NAME
         self._wal_transactions = 0
-        # The version stored in the file.
-        self._format = 1
         self._wal_thread: threading.Thread | None = None
-        try:
+        with explaining_errors(self.path):
             self._db = self._open()
-        except (sqlite3.Error, OSError) as error:
-            if is_disk_full(error, work_dir):
-                raise DiskFull("checkpoint", str(self.path), "the disk is full") from None
-            raise InvalidValue(
-                "checkpoint", str(self.path), f"cannot be used: {error}; see --recover"
-            ) from None
 
     def _open(self) -> sqlite3.Connection:
         self.path.touch(mode=0o600)
@@ -94,35 +82,24 @@ class Checkpoint:
 
     def _prepare(self, db: sqlite3.Connection) -> None:
         """Check the file's format, and create the schema if the file is new."""
-        (application,) = db.execute("PRAGMA application_id").fetchone()
-        (version,) = db.execute("PRAGMA user_version").fetchone()
-        (tables,) = db.execute("SELECT count(*) FROM sqlite_master").fetchone()
-        if tables and application != _APPLICATION_ID:
-            raise InvalidValue("checkpoint", str(self.path), "is not a checkpoint of an agent")
-        if version > FORMAT:
-            text = f"has format {version}, but this release supports up to {FORMAT}"
+        version = format_of(db, self.path)
+        if version not in (None, FORMAT):
+            text = f"has format {version}; start the agent to migrate it to format {FORMAT}"
             raise InvalidValue("checkpoint", str(self.path), text)
         db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA synchronous = NORMAL")
         db.execute("PRAGMA wal_autocheckpoint = 0")
-        if not tables:
+        if version is None:
             db.execute("BEGIN")
             db.execute(_SCHEMA)
             db.execute(f"PRAGMA application_id = {_APPLICATION_ID}")
-            db.execute("PRAGMA user_version = 1")
+            db.execute(f"PRAGMA user_version = {FORMAT}")
             db.execute("COMMIT")
-        else:
-            self._format = version
 
     def read(self) -> list[Record]:
         """Return all records, sorted by kind and key. Raise InvalidValue if the file is corrupt."""
         try:
-            rows = self._db.execute("SELECT kind, key, crc, data FROM records ORDER BY kind, key")
-            return [
-                Record(Kind(kind), tuple(str(key).split("/")), _checked(crc, data))
-                for kind, key, crc, data in rows
-                if kind in _KINDS
-            ]
+            return read_records(self._db)
         except sqlite3.Error as error:
             raise InvalidValue(
                 "checkpoint", str(self.path), f"cannot be read: {error}; see --recover"
@@ -131,8 +108,8 @@ class Checkpoint:
     def write(self, changes: Sequence[Change]) -> None:
         """Write the changes atomically. Raises CheckpointUnwritable."""
         db = self._db
-        needed = self._format_for(changes)
-        durable = needed > 1
+        # Deletions need no fsync: a record that reappears is just reported again.
+        durable = any(data is not None and kind in DURABLE_KINDS for kind, _, data in changes)
         try:
             if self._wal_thread is not None and not self._wal_thread.is_alive():
                 # Copy the few frames written since the background run. SQLite only resets the WAL
@@ -142,14 +119,7 @@ class Checkpoint:
             if durable:
                 db.execute("PRAGMA synchronous = FULL")
             db.execute("BEGIN")
-            if durable:
-                db.execute(f"PRAGMA user_version = {max(needed, self._format)}")
-            for kind, key, data in changes:
-                text = "/".join(key)
-                if data is None:
-                    db.execute(_REMOVE, (str(kind), text))
-                else:
-                    db.execute(_PUT, (str(kind), text, zlib.crc32(data), data))
+            apply(db, changes)
             db.execute("COMMIT")
         except sqlite3.Error as error:
             if db.in_transaction:
@@ -162,7 +132,6 @@ class Checkpoint:
         finally:
             if durable:
                 db.execute("PRAGMA synchronous = NORMAL")
-        self._format = max(needed, self._format)
         self._wal_transactions += 1 + len(changes) // _RECORDS_PER_TRANSACTION
         if self._wal_transactions >= _WAL_CHECKPOINT_EVERY and self._wal_thread is None:
             self._wal_transactions = 0
@@ -170,18 +139,6 @@ class Checkpoint:
                 target=self._checkpoint_wal, name="checkpoint", daemon=True
             )
             self._wal_thread.start()
-
-    @staticmethod
-    def _format_for(changes: Sequence[Change]) -> int:
-        """Return the format version that the changes need. Above 1, they must be fsynced."""
-        needed = 1
-        for kind, _, data in changes:
-            # Deletions need no fsync: a record that reappears is just reported again.
-            if data is not None and kind in DURABLE_KINDS:
-                if kind is Kind.VOLUMES:
-                    return _FORMAT_VOLUMES
-                needed = _FORMAT_RESERVED
-        return needed
 
     def close(self) -> None:
         if self._wal_thread is not None:
@@ -220,14 +177,60 @@ class Checkpoint:
 _KINDS: Final = {kind.value for kind in Kind}
 
 
+@contextlib.contextmanager
+def explaining_errors(path: Path) -> Iterator[None]:
+    """Turn the errors of SQLite and the file system into DiskFull or InvalidValue."""
+    try:
+        yield
+    except (sqlite3.Error, OSError) as error:
+        if is_disk_full(error, path.parent):
+            raise DiskFull("checkpoint", str(path), "the disk is full") from None
+        text = f"cannot be used: {error}; see --recover"
+        raise InvalidValue("checkpoint", str(path), text) from None
+
+
+def format_of(db: sqlite3.Connection, path: Path) -> int | None:
+    """Return a checkpoint's format, or None if the file is new.
+
+    Raises InvalidValue if the format is too new, or if the file is not an agent checkpoint.
+    """
+    (application,) = db.execute("PRAGMA application_id").fetchone()
+    (version,) = db.execute("PRAGMA user_version").fetchone()
+    (tables,) = db.execute("SELECT count(*) FROM sqlite_master").fetchone()
+    if tables and application != _APPLICATION_ID:
+        raise InvalidValue("checkpoint", str(path), "is not a checkpoint of an agent")
+    if version > FORMAT:
+        text = f"has format {version}, but this release supports up to {FORMAT}"
+        raise InvalidValue("checkpoint", str(path), text)
+    return int(version) if tables else None
+
+
+def read_records(db: sqlite3.Connection) -> list[Record]:
+    rows = db.execute("SELECT kind, key, crc, data FROM records ORDER BY kind, key")
+    return [
+        Record(Kind(kind), tuple(str(key).split("/")), _checked(crc, data))
+        for kind, key, crc, data in rows
+        if kind in _KINDS
+    ]
+
+
+def apply(db: sqlite3.Connection, changes: Iterable[Change]) -> None:
+    """Write the changes within the caller's transaction."""
+    for kind, key, data in changes:
+        text = "/".join(key)
+        if data is None:
+            db.execute(_REMOVE, (str(kind), text))
+        else:
+            db.execute(_PUT, (str(kind), text, zlib.crc32(data), data))
+
+
 def _checked(crc: object, data: object) -> bytes | None:
     return data if isinstance(data, bytes) and zlib.crc32(data) == crc else None
 
 
 def delete_checkpoint(work_dir: Path) -> None:
     """Delete the checkpoint files. Raises OSError."""
-    for suffix in ("", "-wal", "-shm"):
-        (work_dir / f"{NAME}{suffix}").unlink(missing_ok=True)
+    remove_database(work_dir / NAME)
 
 
 def boot_id() -> str:

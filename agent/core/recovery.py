@@ -124,7 +124,7 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
         restored.info, restored.boot_id = own.info, own.boot_id
         s.info.id.CopyFrom(own.info.id)
         s.epoch, s.position = own.epoch, own.position
-        s.moved = own.boot_id != s.settings.boot_id or own.origin not in ("", s.settings.origin)
+        s.moved = own.boot_id != s.settings.boot_id or own.origin != s.settings.origin
         s.drain = own.drain if own.HasField("drain") else None
     # Only these records survive a full shutdown.
     s.total = _total(s, records)
@@ -188,8 +188,6 @@ class _Restorer:
         self._restored = restored
         self._now = now
         self._damaged_tasks: list[RecordKey] = []
-        # Older versions stored the health failure in the container record.
-        self._unhealthy: dict[str, str] = {}
 
     def try_restore(self, record: Record, load: Callable[[Record], None]) -> None:
         try:
@@ -219,7 +217,10 @@ class _Restorer:
         """Return the framework with the user and principal that it had at launch."""
         current = self._framework(saved.framework_id.value)
         owner = Owner(saved.owner.user, saved.owner.principal)
-        if not saved.HasField("owner") or owner == current.owner:
+        if not saved.HasField("owner"):
+            # A damaged record has lost the owner. The framework's current one may be another user.
+            return Framework(current.info, owner_known=False)
+        if owner == current.owner:
             return current
         # If the framework ID now belongs to another principal, do not expose that principal's
         # framework name and labels through the old container.
@@ -265,40 +266,20 @@ class _Restorer:
                 cause.source,
                 cause.limitation if cause.HasField("limitation") else None,
             )
-        if saved.unhealthy:
-            self._unhealthy[saved.container_id] = saved.unhealthy
         self._put(executor)
-        if not saved.HasField("owner"):
-            # The record lacks the user and principal that launched the container. Checkpoint them
-            # now, before a framework update can change them.
-            self.s.journal.container(executor)
         if saved.ending and not saved.forced:
-            self.s.terminate(executor, self._remaining_grace_s(saved), self._now, send_term=False)
+            # Containers do not survive a reboot, so the monotonic clock is still valid.
+            grace_s = saved.deadline_monotonic - self._now.monotonic_s
+            self.s.terminate(executor, grace_s, self._now, send_term=False)
         elif saved.forced:
             executor.forced = False
             self.s.terminate(executor, 0.0, self._now)
-
-    def _remaining_grace_s(self, saved: checkpoint_pb2.Container) -> float:
-        """Return the remaining grace period of a terminating container, in seconds."""
-        # Containers do not survive a reboot, so the monotonic clock is still valid.
-        if saved.HasField("deadline_monotonic"):
-            return max(0.0, saved.deadline_monotonic - self._now.monotonic_s)
-        if saved.deadline:
-            return max(0.0, saved.deadline - self._now.wall_s)
-        # Older versions did not checkpoint the deadline.
-        return self.s.settings.executor_shutdown_grace_s
 
     def _put(self, executor: Executor) -> None:
         self.s.executors[executor.key] = executor
         self.s.containers[executor.container_id] = executor
         if executor.devices:
             self.s.devices.holders[executor.container_id] = executor
-
-    def _launched(self, saved: checkpoint_pb2.Task) -> Now:
-        if saved.HasField("launched_monotonic"):
-            return Now(saved.launched_monotonic, saved.launched)
-        ago_s = self._now.wall_s - saved.launched
-        return Now(self._now.monotonic_s - ago_s, saved.launched)
 
     def task(self, record: Record) -> None:
         saved = _parse(record, checkpoint_pb2.Task())
@@ -308,11 +289,11 @@ class _Restorer:
             executor = self.s.completed_executors.get(saved.container_id) or self._rebuild_executor(
                 key, saved
             )
-        task = Task(key, saved.info, executor, self._launched(saved), saved.state)
-        task.role = saved.role or role_of(saved.info, executor.framework)
+        launched = Now(saved.launched_monotonic, saved.launched)
+        task = Task(key, saved.info, executor, launched, saved.state)
+        task.role, task.unhealthy = saved.role, saved.unhealthy
         task.delivered, task.group = saved.delivered, saved.group
         task.ends_with_group, task.was_notified = saved.ends_with_group, saved.was_notified
-        task.unhealthy = saved.unhealthy or self._unhealthy.get(saved.container_id, "")
         if saved.HasField("status"):
             task.status = saved.status
             record_status(task, saved.status)
@@ -323,8 +304,6 @@ class _Restorer:
         if saved.HasField("kill_reason"):
             task.kill_cause = KillCause(saved.kill_reason, saved.kill_message)
         self.s.tasks[key] = task
-        if not saved.HasField("owner"):
-            self.s.journal.task(task)
         if is_terminal(task.state):
             self.s.history.add(key, task.location)
             record_completion(task)
@@ -416,6 +395,7 @@ class _Restorer:
             return
         info = pb.TaskInfo(task_id=pb.TaskID(value=task_id))
         task = Task(key, info, executor, self._now, delivered=True)
+        task.role = role_of(info, executor.framework)
         s.tasks[key] = executor.tasks[task_id] = task
         s.journal.task(task)
         if executor.custom:

@@ -11,8 +11,9 @@ from pathlib import Path
 from agent import security
 from agent.api.access.executors import ExecutorAuth
 from agent.api.access.logins import Logins
-from agent.checkpoint.history import AgentHistory
+from agent.checkpoint.history.store import AgentHistory
 from agent.checkpoint.store import Checkpoint
+from agent.daemon import floor
 from agent.daemon.confinement import ceilings
 from agent.daemon.recovery import open_checkpoint
 from agent.daemon.shutdown import Shutdown
@@ -77,6 +78,7 @@ async def acquire(
     )
     stack.push_async_callback(detector.close)
     stack.callback(DirectoryLock(work_dir).release)
+    await asyncio.to_thread(floor.require_supported_warden, work_dir)
     health = HealthMonitor(Disk(work_dir, flags), flags, metrics)
     if (checkpoint := await open_checkpoint(flags, health, metrics, guard, shutdown)) is None:
         return None

@@ -12,9 +12,11 @@ from agent.api.http.waiting import waiting_server
 from agent.api.shell import WRITE_RETRY_S
 from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import clones, heartbeat
+from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint, DiskFull, boot_id
 from agent.core.agent import AgentCore
 from agent.core.recovery import SavedContainer, agent_record, require_compatible
+from agent.daemon import floor
 from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
 from agent.health.monitor import HealthMonitor
@@ -32,7 +34,11 @@ log = logs.get("agent")
 async def open_checkpoint(
     flags: AgentFlags, health: HealthMonitor, metrics: Metrics, guard: Guard, shutdown: Shutdown
 ) -> Checkpoint | None:
-    """Open the checkpoint, waiting while the disk is full. Return None if told to exit."""
+    """Migrate and open the checkpoint, waiting while the disk is full.
+
+    Returns None if the agent is told to exit meanwhile.
+    """
+    work_dir = flags.work_dir.absolute()
     health.check_space()
     if health.disk.is_short:
         health.disk.release_reserve()
@@ -40,7 +46,9 @@ async def open_checkpoint(
         waiting = False
         while not shutdown.keep_tasks:
             try:
-                return Checkpoint(flags.work_dir.absolute())
+                floor.require_no_frozen_tasks(work_dir)
+                migrate(work_dir)
+                return Checkpoint(work_dir)
             except DiskFull as error:
                 if shutdown.stop_requests:
                     # The tasks cannot be stopped without their records.

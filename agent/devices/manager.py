@@ -19,7 +19,7 @@ from agent.core.state.device_pool import (
     Inventory,
 )
 from agent.core.state.journal import Kind
-from agent.devices import memo, nvidia
+from agent.devices import memo, migrate, nvidia
 from agent.devices.discovery import Discovery
 from agent.devices.flags import DeviceFlags, parse_kinds
 from mesos_py.errors import HostNotReady, InvalidValue
@@ -52,6 +52,7 @@ class DeviceManager:
 
     async def open(self, work_dir: Path, timeout_s: float) -> None:
         """Load `devices.json`, and take the first reading of the GPUs. Raises InvalidValue."""
+        migrate.migrate(work_dir)
         self._work_dir, self._memo = work_dir, memo.read(work_dir)
         self.monitor = nvidia.GpuMonitor(self._interval_s, timeout_s)
         await self.monitor.update()

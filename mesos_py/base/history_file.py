@@ -107,7 +107,7 @@ class HistoryFile:
                 result = change(db)
         except _FAILURES as error:
             self._disconnect()
-            if _is_corruption(error) and may_retry:
+            if is_corruption(error) and may_retry:
                 self._corrupt = True
                 return self._write(change, may_retry=False)
             self.failures += 1
@@ -130,7 +130,7 @@ class HistoryFile:
                 return query(db)
         except _FAILURES as error:
             # Mark the file as corrupt only if the writer thread has not already replaced it.
-            if _is_corruption(error) and writer is self._db:
+            if is_corruption(error) and writer is self._db:
                 self._corrupt = True
             raise Unavailable(f"the history cannot be read: {_reason(error)}") from error
 
@@ -217,7 +217,8 @@ def connect_beside(path: Path, schema: Schema) -> Db:
     return db
 
 
-def _is_corruption(error: Exception) -> bool:
+def is_corruption(error: Exception) -> bool:
+    """Return whether an error means that a history file is damaged."""
     return (
         isinstance(error, _ForeignFile | DecodeError)
         or getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))

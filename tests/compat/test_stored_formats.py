@@ -20,6 +20,7 @@ import msgspec
 import pytest
 
 import mesos_py
+from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint
 from agent.containers.docker import settings as docker_settings
 from agent.containers.docker.logs import Entry, Positions
@@ -139,6 +140,7 @@ def test_checkpoint_record_kinds_of_earlier_releases_still_exist(fixtures):
 @pytest.mark.parametrize("format", [1, 2, 3])
 def test_checkpoint_with_a_running_task_from_an_earlier_release_is_read_unchanged(stored, format):
     directory = stored / f"checkpoints/{format}"
+    migrate(directory)
     with contextlib.closing(Checkpoint(directory)) as checkpoint:
         records = [[kind.value, list(key), data.hex()] for kind, key, data in checkpoint.read()]
     assert records == load(directory / "records.json")

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from agent.checkpoint.history import AgentHistory
+from agent.checkpoint.history.store import AgentHistory
 from master.history import queries
 from master.history.store import SCHEMA
 from mesos_py.base.history_file import HistoryFile

@@ -7,6 +7,7 @@ import pytest
 
 from agent.containers.images.bundle import Bundle, bundle_ids
 from agent.containers.images.store.directory import StoreDirectory
+from agent.containers.images.store.migrate import migrate
 from mesos_py.errors import Refused
 from tests.compat import samples
 from tests.compat.retention import assert_retains, load, since
@@ -29,6 +30,7 @@ def test_image_records_from_an_earlier_release_are_read_in_full(fixtures, work_d
     written = {f"sha256:{p.parent.name}": load(p) for p in root.glob("sha256/*/image.json")}
     assert written.keys() == {i["digest"] for i in load(fixtures / "images/images.json").values()}
 
+    migrate(root)
     directory = StoreDirectory(root)
     assert directory.open() == salt
     found = {

@@ -12,6 +12,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from agent.checkpoint import heartbeat
+from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint
 from agent.containers.supervisor import outcomes
 from agent.containers.supervisor.client import Supervisors
@@ -74,6 +75,7 @@ async def test_job_scheduler_reads_submissions_volumes_groups_and_held_runs(stor
 
 def test_checkpoint_keeps_the_pause_the_notice_and_the_registry_position(stored):
     kinds = {Kind.AGENT: checkpoint_pb2.Agent, Kind.TASK: checkpoint_pb2.Task}
+    migrate(stored / "setup/agent")
     with contextlib.closing(Checkpoint(stored / "setup/agent")) as checkpoint:
         found = [kinds[k].FromString(data) for k, _, data in checkpoint.read() if k in kinds]
     assert_retains(list(map(MessageToDict, found)), load(stored / "setup/checkpoint-messages.json"))

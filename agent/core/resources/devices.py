@@ -102,8 +102,8 @@ def _hold(s: AgentState, executor: Executor, resource: str, names: Sequence[str]
 def adopt(s: AgentState) -> None:
     """Reserve devices for running containers that have no recorded device assignment.
 
-    The devices that these containers use are unknown, so the first free devices are taken as the
-    best guess.
+    Such containers were started before `--devices` named their resource. The devices that they use
+    are unknown, so the first free devices are taken as the best guess.
     """
     pool = s.devices
     for resource in pool.counts:

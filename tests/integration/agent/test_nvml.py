@@ -12,7 +12,7 @@ from agent.core.recovery import Record
 from agent.core.state.device_pool import DevicePool
 from agent.core.state.gpu_state import Suspect
 from agent.core.state.journal import Kind
-from agent.devices import memo, nvidia, suspects
+from agent.devices import memo, migrate, nvidia, suspects
 from agent.devices.flags import DeviceFlags
 from agent.devices.manager import DeviceManager
 from mesos_py.errors import InvalidValue
@@ -156,8 +156,13 @@ async def test_xid_error_outlasts_the_agent_until_a_reboot_or_reactivation(nvml,
     assert not (await restarted("first"))[2].xid
 
 
-def test_devices_file_of_format_1_opens_whole(tmp_path):
-    shutil.copy(Path(__file__).parents[2] / "fixtures/devices-format-1.json", tmp_path / memo.NAME)
+def test_devices_file_of_format_1_is_backed_up_and_migrated_whole(tmp_path):
+    fixture = Path(__file__).parents[2] / "fixtures/devices-format-1.json"
+    shutil.copy(fixture, tmp_path / memo.NAME)
+    for _ in range(2):
+        migrate.migrate(tmp_path)
+    assert (tmp_path / migrate.BACKUP).read_bytes() == fixture.read_bytes()
+    assert json.loads((tmp_path / memo.NAME).read_text())["format"] == 2
     gpu, part = "nvidia.com/gpu=0", "nvidia.com/gpu=1:0"
     assert memo.read(tmp_path) == memo.Memo(
         {gpu: "the fan rattles"}, {gpu: "Tesla T4"}, {part: "mig_1g_5gb"}

@@ -112,7 +112,7 @@ class AgentWorld:
         return restored
 
     def forget_owners(self) -> None:
-        """Rewrite the checkpoint as 0.2.0 wrote it, without the owner of each container."""
+        """Remove the owner from the records of all containers and tasks."""
         messages = {Kind.CONTAINER: checkpoint_pb2.Container, Kind.TASK: checkpoint_pb2.Task}
         for (kind, key), data in self.records.items():
             if kind in messages:

@@ -6,12 +6,11 @@ import contextlib
 import json
 import os
 import secrets
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, astuple, replace
 from pathlib import Path
 from typing import Any, Final
 
-from agent.containers.images.store import format1
 from agent.containers.images.store.core.catalog import Layer, Proof, Record
 from agent.containers.images.store.core.manifests import ImageConfig
 from agent.containers.images.store.core.references import DIGEST, parse_reference
@@ -28,11 +27,14 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.images")
 
 FORMAT: Final = 2
-_RECORD: Final = "image.json"
+MARKER: Final = "store.json"
+RECORD: Final = "image.json"
+# The single tree of an image that has no layers.
+ROOTFS: Final = "rootfs"
 # The list of an image's layers. It is written once and kept separate from image.json, so that
 # layers in use are not deleted if image.json is damaged.
 _LAYERS: Final = "layers.json"
-_DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
+DAMAGED: Final = (ValueError, LookupError, TypeError, InvalidValue)
 
 
 class StoreDirectory:
@@ -57,7 +59,7 @@ class StoreDirectory:
     def trees(self, record: Record) -> tuple[Path, ...]:
         """Return the directories to stack for an image, lowest first."""
         layers = tuple(self.layer_path(each.id) for each in record.layers)
-        return layers or (self.path(record.digest) / format1.ROOTFS,)
+        return layers or (self.path(record.digest) / ROOTFS,)
 
     def scratch_path(self) -> Path:
         """Return a new temporary path. Leftover files there are deleted when the agent starts."""
@@ -71,23 +73,15 @@ class StoreDirectory:
         self.root.mkdir(0o700, parents=True, exist_ok=True)
         # Keep other users out, because images contain setuid files and device nodes.
         self.root.chmod(0o700)
-        marker = self.root / "store.json"
+        marker = self.root / MARKER
         if not marker.exists():
-            _write(marker, {FORMAT_KEY: FORMAT, "salt": secrets.token_hex(16)})
-        text = textfiles.read_text("image store", marker)
-        content = textfiles.parse_json("image store", text, source=str(marker))
-        version = pop_format(marker, content, FORMAT)
-        if not isinstance(content, dict) or not isinstance(salt := content.get("salt"), str):
-            raise InvalidValue("image store", str(marker), "has no salt; delete the file")
+            write_json(marker, {FORMAT_KEY: FORMAT, "salt": secrets.token_hex(16)})
+        _, salt = read_marker(self.root)
         self._scratch.mkdir(exist_ok=True)
         for each in list(self._scratch.iterdir()):
             self.delete(each)
         self._images.mkdir(exist_ok=True)
         self._layers.mkdir(exist_ok=True)
-        if version < FORMAT:
-            # Raise the format version first, to lock out older agents, which would delete layered
-            # images as incomplete. `load` migrates the image records afterwards.
-            _write(marker, {FORMAT_KEY: FORMAT, "salt": salt})
         return salt
 
     def load(self) -> list[tuple[Record, float]]:
@@ -100,9 +94,6 @@ class StoreDirectory:
             else:
                 log.warning("deleting an incomplete image", path=str(path))
                 self.delete(path)
-        # Restore the times of last use. They are stored as directory modification times, which
-        # migrating a record overwrites.
-        self.save_use_times({record.digest: used_at for record, used_at in found})
         used = {each.id for record, _ in found for each in record.layers}
         for path in self.retire_layers({each.name for each in self._layers.iterdir()} - used):
             self.delete(path)
@@ -116,31 +107,12 @@ class StoreDirectory:
         try:
             if not all(present):
                 raise ValueError("a layer is missing")
-            content = json.loads((path / _RECORD).read_bytes())
-            record = _decode(bare, content)
-        except (OSError, *_DAMAGED) as error:
+            return _decode(bare, json.loads((path / RECORD).read_bytes()))
+        except (OSError, *DAMAGED) as error:
             # Keep the files, because a container may still use them. The `bare` record does not
             # authorize anyone to use the image, so the next launch pulls the image again.
             log.warning("damaged image record", path=str(path), error=error)
             return bare
-        if "tenants" not in content:  # Upgrade a record from version 1 of the store's format.
-            record = replace(record, config=format1.complete_config(path, record.config))
-            with contextlib.suppress(OSError):  # the next start tries again
-                self.save(record)
-        return record
-
-    def link_old_blobs(self, wanted: Collection[Path], donors: Iterable[Record]) -> set[Path]:
-        """Hard-link blobs from old images to the `wanted` paths, and return the linked paths.
-
-        Only `donors` in version 1 of the store's format still have their blobs.
-        """
-        found: set[Path] = set()
-        for image in (self.path(each.digest) for each in donors if not each.layers):
-            for path in set(wanted) - found:
-                with contextlib.suppress(FileNotFoundError):
-                    path.hardlink_to(format1.blob_path(image, path.name))
-                    found.add(path)
-        return found
 
     def save(self, record: Record, staging: Path | None = None) -> None:
         """Move an image's new layers from `staging` into the store, and write its record.
@@ -154,12 +126,12 @@ class StoreDirectory:
             fsync(self._layers)
         target = self.path(record.digest)
         if staging is None or target.exists():
-            _write(target / _RECORD, _encode(record))
+            write_json(target / RECORD, _encode(record))
             return
         (image := staging / "image").mkdir()
         layers = json.dumps([astuple(each) for each in record.layers])
         write_durably(image / _LAYERS, layers.encode(), private=True)
-        _write(image / _RECORD, _encode(record))
+        write_json(image / RECORD, _encode(record))
         image.rename(target)
         fsync(self._images)
 
@@ -205,6 +177,17 @@ class StoreDirectory:
         return Space(disk.f_blocks * unit, disk.f_bavail * unit, disk.f_files, disk.f_favail)
 
 
+def read_marker(root: Path) -> tuple[int, str]:
+    """Return a store's format and salt. Raises InvalidValue."""
+    marker = root / MARKER
+    text = textfiles.read_text("image store", marker)
+    content = textfiles.parse_json("image store", text, source=str(marker))
+    version = pop_format(marker, content, FORMAT)
+    if not isinstance(content, dict) or not isinstance(salt := content.get("salt"), str):
+        raise InvalidValue("image store", str(marker), "has no salt; delete the file")
+    return version, salt
+
+
 def disk_usage(path: Path) -> int:
     """Return the bytes below `path`, or 0 if it is not a directory."""
     try:
@@ -218,7 +201,7 @@ def _read_layers(image: Path) -> tuple[Layer, ...]:
     try:
         entries = json.loads((image / _LAYERS).read_bytes())
         return tuple(Layer(str(name), int(size)) for name, size in entries)
-    except (FileNotFoundError, NotADirectoryError, *_DAMAGED):
+    except (FileNotFoundError, NotADirectoryError, *DAMAGED):
         return ()
 
 
@@ -235,17 +218,17 @@ def _encode(record: Record) -> dict[str, object]:
 
 
 def _decode(bare: Record, content: Any) -> Record:
-    config = {"volumes": (), **content["config"]}
+    config = dict(content["config"])
     config |= {key: tuple(config[key]) for key in ("entrypoint", "cmd", "volumes")}
     return replace(
         bare,
         config=ImageConfig(**config),
         size_bytes=int(content["size_bytes"]),
         proofs=tuple(
-            Proof(parse_reference(each["name"]), each["login"], each.get("source", ""))
+            Proof(parse_reference(each["name"]), each["login"], each["source"])
             for each in content["proofs"]
         ),
-        tenants=tuple(content.get("tenants", ())),
+        tenants=tuple(content["tenants"]),
     )
 
 
@@ -253,7 +236,7 @@ def _hex(digest: str) -> str:
     return digest.removeprefix("sha256:")
 
 
-def _write(path: Path, content: object) -> None:
+def write_json(path: Path, content: object) -> None:
     write_durably(path, json.dumps(content).encode(), private=True)
     fsync(path.parent)
 

@@ -23,6 +23,7 @@ from agent.containers.images.store.core.references import (
     parse_registry_url,
 )
 from agent.containers.images.store.directory import StoreDirectory
+from agent.containers.images.store.migrate import migrate
 from agent.containers.images.store.puller import Puller
 from agent.containers.images.store.resolver import Resolver, host_platform
 from agent.containers.images.store.retries import DENIED
@@ -138,6 +139,7 @@ class ImageStore:
         """
         self._pins.update(pins)
         try:
+            await in_thread(migrate, self._directory.root)
             self._salt = await in_thread(self._directory.open)
             await in_thread(self._tools.prepare)
             for record, used_at in await in_thread(self._directory.load):

@@ -156,9 +156,7 @@ class Puller:
 
     async def _fetch(self, job: _Job, missing: Sequence[LayerSource], staging: Path) -> None:
         blobs = {staging / each.blob.digest: each.blob for each in missing}
-        donors = self._cache.catalog.readable_with(job.proof)
-        found = await in_thread(self._directory.link_old_blobs, list(blobs), donors)
-        await job.downloads.save({path: blobs[path] for path in blobs if path not in found})
+        await job.downloads.save(blobs)
         await job.downloads.aclose()
         await in_thread(_distribute, staging, missing)
         for number, source in enumerate(missing, 1):

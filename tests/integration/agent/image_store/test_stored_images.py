@@ -1,7 +1,6 @@
 """Recovery and garbage collection, on a recorded store whose registry no longer exists."""
 
 import asyncio
-import gzip
 import json
 import shutil
 import subprocess
@@ -140,22 +139,6 @@ async def test_migration_records_new_settings_and_keeps_trees_and_use_times(reop
         image = await store.get(name, LOGIN)
         assert (image.config.volumes, image.config.stop_signal) == (("/data",), "INT")
         assert await store.get(f"{name}@{image.source_digest}", LOGIN) == image
-
-
-@pytest.mark.needs("root")
-@pytest.mark.parametrize("public", [True, False])
-async def test_rebuild_uses_the_blobs_of_a_migrated_image_that_it_may_read(reopen, memory, public):
-    blob = old_blobs(reopen().root)[1]
-    if public:
-        record = blob.parents[3] / "image.json"
-        proofs = [{"name": f"{REGISTRY}/old", "login": ""}]
-        record.write_text(json.dumps(json.loads(record.read_text()) | {"proofs": proofs}))
-    base = memory.add(blob.read_bytes())
-    async with reopen() as store:
-        await store.get(
-            memory.push("a", [gzip.decompress(blob.read_bytes())], [base]), cached=False
-        )
-    assert memory.requests[base["digest"]] == (0 if public else 1)
 
 
 @pytest.mark.parametrize(("headroom", "left"), [(0.1, "b"), (0, "abc")])

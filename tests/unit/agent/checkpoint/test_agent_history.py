@@ -1,12 +1,15 @@
 """The agent's durable task history."""
 
+import errno
 import shutil
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
-from agent.checkpoint import history
+from agent.checkpoint import copies
+from agent.checkpoint.history import migrate
+from agent.checkpoint.history import store as history
 from mesos_py.base import history_file
 from mesos_py.errors import Unavailable
 from mesos_py.v1.history_pb2 import AgentQuery, Launch, Record, TaskDetails
@@ -17,6 +20,7 @@ pytestmark = pytest.mark.long
 DETAILS = TaskDetails(command={"words": ["true"]})
 DETAILED = Record(task=Task(task_id={"value": "t"}, launched_time=7, ended_time=8), details=DETAILS)
 LAUNCH = Launch(task_id="t", launched_time=7)
+FORMAT_1 = Path(__file__).parents[3] / "fixtures/agent-history-format-1.sqlite"
 
 
 @asynccontextmanager
@@ -82,10 +86,29 @@ async def test_details_are_found_by_launch_and_not_copied_to_masters(tmp_path):
         assert await log.details(Launch(task_id="t", framework_id="f", launched_time=7)) is None
 
 
-async def test_format_1_fixture_is_upgraded_in_place(tmp_path):
-    fixture = Path(__file__).parents[3] / "fixtures" / "agent-history-format-1.sqlite"
-    shutil.copy(fixture, tmp_path / "history.sqlite")
+async def test_history_of_format_1_is_backed_up_and_migrated(tmp_path):
+    shutil.copy(FORMAT_1, tmp_path / "history.sqlite")
     async with opened(tmp_path) as log:
         log.add(DETAILED)
         assert ends(await log.read(AgentQuery())) == [1, 2, 3, 8]
         assert await log.details(LAUNCH) == DETAILS
+    assert dump(tmp_path / migrate.BACKUP) == dump(shutil.copy(FORMAT_1, tmp_path / "original"))
+
+
+def dump(path):
+    with copies.opened(Path(path)) as db:
+        return db.execute("PRAGMA user_version").fetchone(), list(db.iterdump())
+
+
+async def test_history_is_not_converted_until_its_backup_can_be_written(tmp_path, monkeypatch):
+    def fail(fd):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    before = dump(shutil.copy(FORMAT_1, tmp_path / "history.sqlite"))
+    monkeypatch.setattr(copies.os, "fsync", fail)
+    async with opened(tmp_path) as log:
+        log.add(DETAILED)
+        assert ends(await log.read(AgentQuery())) == [1, 2, 3]
+        assert dump(tmp_path / "history.sqlite") == before
+        monkeypatch.undo()
+        assert ends(await log.read(AgentQuery())) == [1, 2, 3, 8]

@@ -1,8 +1,6 @@
 """The checkpoint file: atomic writes, corrupt records and foreign files."""
 
-import shutil
 import sqlite3
-from pathlib import Path
 
 import pytest
 
@@ -10,14 +8,9 @@ from agent.checkpoint import store
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_checkpoint
 from agent.core.recovery import Record
 from agent.core.state.journal import Change, Kind
-from agent.core.state.volume_mounts import VolumeKey
 from mesos_py.errors import InvalidValue
-from tests.kit.agent import core
-from tests.kit.agent.core import AgentWorld
-from tests.kit.agent.volumes import agent_with_disk
 
 TASK, UPDATE = Kind.TASK, Kind.UPDATE
-FIXTURES = Path(__file__).parents[3] / "fixtures"
 
 
 @pytest.fixture
@@ -139,7 +132,7 @@ def test_foreign_sqlite_database_is_rejected_as_a_checkpoint(tmp_path):
 
 def test_newer_checkpoint_format_is_rejected_naming_the_version(checkpoint):
     damage(checkpoint, "PRAGMA user_version = 99")
-    with pytest.raises(InvalidValue, match="format 99, but this release supports up to 3"):
+    with pytest.raises(InvalidValue, match="format 99, but this release supports up to 4"):
         Checkpoint(checkpoint.path.parent)
 
 
@@ -189,31 +182,6 @@ def test_failed_shutdown_checkpoint_write_raises_and_keeps_all_records(tmp_path)
     then.close()
 
 
-@pytest.mark.parametrize("format", range(1, store.FORMAT + 1))
-def test_a_checkpoint_of_each_format_is_readable(tmp_path, format, monkeypatch):
-    """Read fixtures written once by the release that had each format. Never regenerate them."""
-    monkeypatch.setattr(core, "agent_info", agent_with_disk)
-    shutil.copy(FIXTURES / f"checkpoint-format-{format}.sqlite", tmp_path / store.NAME)
-    checkpoint = Checkpoint(tmp_path)
-    records = checkpoint.read()
-    checkpoint.close()
-    world = AgentWorld(registered=False)
-    restored = world.core.restore(records, world.clock.now())
-    assert restored.damaged == []
-    assert restored.info is not None
-    assert restored.info.id.value == "A1"
-    volumes = ({VolumeKey("ads", "v1")}, 3) if format >= 3 else (set(), 0)
-    assert world.core.saved_volumes() == volumes
-    assert restored.boot_id == "00000000-0000-4000-8000-000000000001"
-    pids = {each.executor_id: each.pid for each in world.core.saved_containers()}
-    assert pids == {"running": 1234, "ending": 1235, "ex": 1236}
-    world.register()
-    assert world.states("ended") == ["STARTING"]
-    world.acknowledge_all("ended")
-    assert world.states("ended") == ["STARTING", "RUNNING", "FAILED"]
-    assert world.last("ended").exit_status.exit_code == 3
-
-
 @pytest.mark.parametrize("kind", [Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES])
 def test_reservation_operation_and_volume_writes_are_fsynced(checkpoint, kind):
     messages: list[str] = []
@@ -229,31 +197,16 @@ def test_reservation_operation_and_volume_writes_are_fsynced(checkpoint, kind):
     assert not any("PRAGMA" in statement for statement in messages)
 
 
-def test_first_reservation_or_volume_raises_the_checkpoint_format_version(
-    checkpoint,
-):
-    """Lock out older releases, which would skip the record and give away reserved resources."""
+def test_new_checkpoint_has_the_current_format_whatever_it_stores(checkpoint):
+    assert checkpoint._db.execute("PRAGMA user_version").fetchone() == (4,)
+    checkpoint.write([Change(Kind.RESERVED, ("b",), b"2"), Change(Kind.VOLUMES, ("c",), b"3")])
+    assert checkpoint._db.execute("PRAGMA user_version").fetchone() == (4,)
 
-    def format() -> int:
-        return int(checkpoint._db.execute("PRAGMA user_version").fetchone()[0])
 
-    checkpoint.write([Change(TASK, ("a",), b"1")])
-    assert format() == 1
-    checkpoint._db.execute("PRAGMA max_page_count = 1")
-    with pytest.raises(CheckpointUnwritable, match="full"):
-        checkpoint.write([Change(Kind.RESERVED, ("b",), b"x" * 100_000)])
-    assert format() == 1
-    checkpoint._db.execute("PRAGMA max_page_count = 100000")
-    checkpoint.write([Change(Kind.RESERVED, ("b",), b"2")])
-    assert format() == 2
-    assert len(again(checkpoint)) == 2
-    checkpoint.write([Change(Kind.VOLUMES, ("c",), b"3")])
-    assert format() == 3
-    # The format stays when the next run writes only reservations.
-    then = Checkpoint(checkpoint.path.parent)
-    then.write([Change(Kind.RESERVED, ("b",), b"3")])
-    then.close()
-    assert format() == 3
+def test_checkpoint_that_has_not_been_migrated_is_rejected(checkpoint):
+    damage(checkpoint, "PRAGMA user_version = 3")
+    with pytest.raises(InvalidValue, match="has format 3; start the agent to migrate it"):
+        Checkpoint(checkpoint.path.parent)
 
 
 def test_deleting_an_operation_record_is_not_fsynced(checkpoint):

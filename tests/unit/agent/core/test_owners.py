@@ -55,15 +55,13 @@ def users_of(world, executor_id):
 
 
 @pytest.mark.parametrize("replace", [update_framework, launch_as])
-@pytest.mark.parametrize("restart", ["never", "before", "after", "from 0.2.0"])
+@pytest.mark.parametrize("restart", ["never", "before", "after"])
 def test_later_framework_info_does_not_change_a_running_containers_user(world, replace, restart):
-    if restart == "from 0.2.0":
-        world.forget_owners()
-    if restart in ("before", "from 0.2.0"):
+    if restart == "before":
         world.restart()
         world.register()
     replace(world, owned("root", "bob"))
-    if restart in ("after", "from 0.2.0"):
+    if restart == "after":
         world.restart()
     assert users_of(world, "t1") == users_of(world, "ex") == {"daemon"}
     world.subscribe("ex")

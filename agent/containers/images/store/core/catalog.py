@@ -49,7 +49,7 @@ class Record:
 
     Attributes:
         proofs: The names and credentials for which a registry served the image, oldest first.
-        layers: The layers, lowest first. Empty for store format 1, which has one flattened tree.
+        layers: The layers, lowest first. Empty if the image is stored as one flattened tree.
         tenants: The users who had launched the image when the record was written.
     """
 
@@ -197,6 +197,5 @@ class Catalog:
         return min(candidates, key=rank, default=None)
 
     def _charged(self, record: Record) -> set[str]:
-        # An image that was stored in the old format (version 1) has no recorded tenants. Charge it
-        # to a placeholder tenant until someone launches it.
+        # Charge an image without recorded tenants to a placeholder until someone launches it.
         return self.tenants[record.digest] or {""}

@@ -177,13 +177,15 @@ def test_fraction_of_a_device_is_refused():
     assert world.last("a").message == "resources.fpgas: 0.5: must be a whole number"
 
 
-@pytest.mark.parametrize(("older", "expected"), [(False, A), (True, B)])
-def test_restart_keeps_assignments_and_sets_devices_aside_for_older_records(older, expected):
+@pytest.mark.parametrize(("unassigned", "expected"), [(False, A), (True, B)])
+def test_restart_keeps_assignments_and_sets_devices_aside_for_containers_without_one(
+    unassigned, expected
+):
     world = make()
     world.run(with_gpus(command("a")), with_gpus(command("b")))
     world.ended("a")
     world.started("b")
-    if older:
+    if unassigned:
         key = Kind.CONTAINER, (world.container("b"),)
         record = checkpoint_pb2.Container.FromString(world.records[key])
         record.ClearField("devices")

@@ -5,13 +5,12 @@ import itertools
 import pytest
 
 from agent.core.state.effects import StartProbe
-from agent.core.state.journal import Kind
 from agent.core.tasks import check_schedule
 from mesos_py.builders.tasks import health_command, health_tcp
-from mesos_py.v1 import checkpoint_pb2, executor_pb2
+from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent import core
-from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import AgentWorld, executor_info, for_executor
 
 HEALTH_REASON = pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED
 CHECK_REASON = pb.TaskStatus.REASON_TASK_CHECK_STATUS_UPDATED
@@ -267,28 +266,6 @@ def test_unaffected_group_of_the_same_executor_is_probed_after_a_restart(world):
     world.subscribe("ex")
     world.advance(2)
     assert [each.kind for each in world.of(StartProbe)] == [name(world, "c")]
-
-
-def test_unhealthy_kill_in_the_older_checkpoint_format_is_recovered(world):
-    world.run(command("t", health_check=tcp(failures=1), grace_s=1000))
-    world.started("t")
-    world.acknowledge_all("t")
-    world.advance(2)
-    world.probed("t", False, text="closed")
-    world.acknowledge_all("t")
-    (task_key,) = [key for kind, key in world.records if kind is Kind.TASK]
-    (container_key,) = [key for kind, key in world.records if kind is Kind.CONTAINER]
-    task = checkpoint_pb2.Task.FromString(world.records[Kind.TASK, task_key])
-    container = checkpoint_pb2.Container.FromString(world.records[Kind.CONTAINER, container_key])
-    container.unhealthy, task.unhealthy = task.unhealthy, ""
-    world.records[Kind.TASK, task_key] = task.SerializeToString()
-    world.records[Kind.CONTAINER, container_key] = container.SerializeToString()
-    world.restart()
-    world.register()
-    world.ended("t", 15)
-    world.acknowledge_all("t")
-    assert world.last("t").healthy is False
-    assert "in a row): closed; Command terminated" in world.last("t").message
 
 
 def test_invalid_check_of_one_task_is_a_task_error_for_the_whole_group(world):

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from agent.checkpoint.history.migrate import migrate
 from mesos_py.base.history_file import (
     Db,
     HistoryFile,
@@ -21,17 +22,19 @@ from mesos_py.base.history_file import (
     used_bytes,
 )
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import history_pb2
 
+log = logs.get("history")
+
 FORMAT: Final = 2
-_INDEX: Final = "CREATE INDEX by_launch ON records (launched) WHERE launched IS NOT NULL"
 SCHEMA: Final = Schema(
     0x6D706861,  # "mpha"
     FORMAT,
-    f"""CREATE TABLE records (
+    """CREATE TABLE records (
         sequence INTEGER PRIMARY KEY AUTOINCREMENT, ended REAL, record BLOB, launched REAL
-    ); {_INDEX}""",
-    upgrades=(f"ALTER TABLE records ADD COLUMN launched REAL; {_INDEX}",),
+    );
+    CREATE INDEX by_launch ON records (launched) WHERE launched IS NOT NULL""",
 )
 FLUSH_S: Final = 0.5
 MAX_PENDING: Final = 10_000
@@ -45,6 +48,8 @@ class AgentHistory:
     def __init__(self, work_dir: Path, max_bytes: int) -> None:
         self._file = HistoryFile(work_dir, SCHEMA)
         self.existed = self._file.path.exists()
+        self._work_dir = work_dir
+        self._is_migrated = self._has_warned = False
         self._max_bytes = max_bytes
         self._pending: list[tuple[float, float, bytes]] = []
         # The end time of the last task whose record was dropped because `_pending` was full.
@@ -110,6 +115,7 @@ class AgentHistory:
         async with self._flushing:
             rows, dropped_s = self._pending[:], self._dropped_s
             with contextlib.suppress(Unavailable):
+                await self._migrate()
                 await self._file.write(partial(self._append, rows, dropped_s))
                 del self._pending[: len(rows)]
                 self._has_past = True
@@ -117,6 +123,22 @@ class AgentHistory:
                     self._dropped_s = 0.0
                 return True
         return False
+
+    async def _migrate(self) -> None:
+        """Migrate the file before the first write. Raises Unavailable.
+
+        The agent can work without its history, so a failure is retried like that of a write.
+        """
+        if self._is_migrated:
+            return
+        try:
+            await asyncio.to_thread(migrate, self._work_dir, SCHEMA.application_id)
+        except Unavailable as error:
+            if not self._has_warned:
+                log.warning("task history cannot be written", path=self._file.path, error=error)
+            self._has_warned = True
+            raise
+        self._is_migrated = True
 
     def _append(self, rows: list[tuple[float, float, bytes]], dropped_s: float, db: Db) -> None:
         if not get_meta(db, "created"):

@@ -1,0 +1,1 @@
+"""The agent's task history, and the migration of its file."""
