@@ -165,7 +165,7 @@ class Call(_message.Message):
         moved: _builtins.bool
         """Whether the agent ID was last registered from another origin."""
         has_history: _builtins.bool
-        """Whether ReadHistory may have anything to report. Unset if the agent does not serve it."""
+        """Whether ReadHistory may have anything to report."""
         slows_lenders: _builtins.bool
         """Whether the agent handles PAUSE_TASK. It reports the loans in `tasks`."""
         can_signal: _builtins.bool
@@ -175,9 +175,7 @@ class Call(_message.Message):
         can_hold_devices: _builtins.bool
         """Whether the agent handles DEACTIVATE_DEVICE and REACTIVATE_DEVICE."""
         service_forwarding: _builtins.str
-        """How the agent serves the addresses of services: "kernel" or "proxy". Empty if the agent
-        does not handle SERVICES.
-        """
+        """How the agent serves the addresses of services: "kernel" or "proxy"."""
         @_builtins.property
         def agent_info(self) -> _types_pb2.AgentInfo: ...
         @_builtins.property
@@ -211,9 +209,7 @@ class Call(_message.Message):
             """
 
         @_builtins.property
-        def security_policy(self) -> _security_pb2.Status:
-            """Unset if the agent does not handle SECURITY_POLICY."""
-
+        def security_policy(self) -> _security_pb2.Status: ...
         @_builtins.property
         def problems(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentProblem]: ...
         @_builtins.property
@@ -222,9 +218,7 @@ class Call(_message.Message):
         def executor_launches(self) -> _containers.RepeatedCompositeFieldContainer[Global___Call.ExecutorLaunch]: ...
         @_builtins.property
         def position(self) -> _registry_pb2.Position:
-            """The last position that the agent was told, or an empty message. Unset if the agent does not
-            handle REGISTRY_POSITION.
-            """
+            """The last position that the agent was told, or an empty message."""
 
         def __init__(
             self,

@@ -196,7 +196,7 @@ def test_restart_keeps_assignments_and_sets_devices_aside_for_containers_without
     assert (assigned(world), world.kills()) == ({"c": (expected,)}, [])
 
 
-def test_older_task_takes_the_first_device_once_it_is_discovered():
+def test_running_task_takes_the_first_device_once_it_is_discovered():
     world = AgentWorld()
     world.run(with_gpus(command("old")))
     world.gpus = 2
