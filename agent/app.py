@@ -8,13 +8,14 @@ import dataclasses
 import os
 import signal
 import socket
+from pathlib import Path
 
 import grpc.aio
 
 from agent import security
 from agent.advertised import Listening, warn_if_unreachable
 from agent.api.metrics import PREFIX
-from agent.checkpoint import cleanup, heartbeat
+from agent.checkpoint import cleanup, heartbeat, migrate
 from agent.containers.containerizers import image_runtimes
 from agent.daemon import background, foundation, reboots, settings, wiring
 from agent.daemon.registration import Registration
@@ -23,6 +24,7 @@ from agent.flags import AgentFlags
 from agent.resources import parse_attributes, parse_domain
 from mesos_py.base import gc_tuning
 from mesos_py.base.clock import SystemClock
+from mesos_py.errors import InvalidValue
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 from mesos_py.security.grpc_calls import LoginFirst, bind_guarded
@@ -136,8 +138,21 @@ def _bind_grpc(
     return server, bind_guarded(server, base.flags.ip, base.flags.port, base.guard)
 
 
+def _roll_back(work_dir: Path) -> None:
+    losses = migrate.losses(work_dir)
+    if not migrate.roll_back(work_dir):
+        reason = f"has no migrated checkpoint with a backup {migrate.BACKUP}; nothing was changed"
+        raise InvalidValue("work-dir", str(work_dir), reason)
+    for each in losses:
+        log.warning("lost by the rollback", what=each)
+    log.info("checkpoint rolled back; start the previous release", kept=migrate.ROLLED_BACK)
+
+
 async def serve(flags: AgentFlags) -> None:
     """Run an agent until SIGTERM, SIGINT or SIGUSR1. Raise MesosPyError on a fatal error."""
+    if flags.recover == "rollback":
+        await asyncio.to_thread(_roll_back, flags.work_dir)
+        return
     if flags.recover in ("cleanup", "forget"):
         all_flags = dataclasses.asdict(flags)
         await cleanup.clean_up(

@@ -313,11 +313,12 @@ class AgentFlags(
     )
     recover: str = flag(
         "reconnect",
-        kind=flags.choice("reconnect", "cleanup", "forget"),
+        kind=flags.choice("reconnect", "cleanup", "forget", "rollback"),
         group="Recovery",
         help=(
             "How to handle tasks from a previous run: reconnect recovers them; cleanup kills "
-            "them, discards the agent id and exits; forget also discards reservations"
+            "them, discards the agent id and exits; forget also discards reservations; "
+            "rollback restores the checkpoint from before the last upgrade and exits"
         ),
     )
     recovery_timeout_s: float = flag(

@@ -30,6 +30,7 @@ from agent.volumes.store import VolumeStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import Now, SystemClock
 from mesos_py.errors import InvalidValue
+from mesos_py.formats import backup_name
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -40,7 +41,7 @@ log = logs.get("agent.checkpoint")
 
 M = TypeVar("M", bound=Message)
 
-BACKUP: Final = f"{store.NAME}.before-format-{store.FORMAT}"
+BACKUP: Final = backup_name(store.NAME, store.FORMAT)
 # The name under which `roll_back` keeps the database that it replaces.
 ROLLED_BACK: Final = f"{store.NAME}.rolled-back-format-{store.FORMAT}"
 # The grace period of a stopping container whose record has no deadline.
@@ -79,7 +80,7 @@ class _Contents:
         return Resources.from_proto("reserved", saved.resources if saved is not None else [])
 
 
-def _is_old(path: Path) -> bool:
+def is_old(path: Path) -> bool:
     """Return whether `path` is a checkpoint of format 1 to 3. Raises InvalidValue."""
     if not path.exists():
         return False
@@ -100,7 +101,7 @@ def may_have_frozen_tasks(work_dir: Path) -> bool:
 
     0.4.0 froze the tasks that lent their CPUs. 0.5.0 thawed them, but this release does not.
     """
-    if not _is_old(path := work_dir / store.NAME):
+    if not is_old(path := work_dir / store.NAME):
         return False
     saved = _read(path)
     if saved.agent is None or saved.agent.boot_id != store.boot_id():
@@ -122,7 +123,7 @@ def migrate(work_dir: Path) -> None:
     Raises InvalidValue if the checkpoint is unusable, and its subclass DiskFull if there is no
     space. The checkpoint is then unchanged.
     """
-    if not _is_old(path := work_dir / store.NAME):
+    if not is_old(path := work_dir / store.NAME):
         return
     # Read first, so that a corrupt database does not replace an intact backup.
     changes = list(_converted(_read(path), work_dir, SystemClock().now()))
@@ -179,7 +180,7 @@ def _monotonic_s(wall_s: float, now: Now) -> float:
 
 
 def losses(work_dir: Path) -> list[str]:
-    """Describe what `roll_back` would lose, in sentences. The agent must be stopped.
+    """Describe what `roll_back` would lose, in sentences, without changing anything.
 
     Raises InvalidValue if the backup is unusable.
     """
@@ -223,7 +224,7 @@ def _can_roll_back(work_dir: Path) -> bool:
     if not ((work_dir / BACKUP).exists() and (work_dir / store.NAME).exists()):
         return False
     try:
-        return not _is_old(work_dir / store.NAME)
+        return not is_old(work_dir / store.NAME)
     except store.DiskFull:
         raise
     except InvalidValue:

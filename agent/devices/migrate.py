@@ -8,12 +8,12 @@ from typing import Final
 
 from agent.devices import memo
 from mesos_py.base.atomic_files import write_durably
-from mesos_py.formats import pop_format
+from mesos_py.formats import backup_name, pop_format
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.devices")
 
-BACKUP: Final = f"{memo.NAME}.before-format-2"
+BACKUP: Final = backup_name(memo.NAME, 2)
 
 
 def migrate(work_dir: Path) -> None:

@@ -47,8 +47,6 @@ class Schema(NamedTuple):
     version: int
     sql: str
     pragmas: str = ""
-    # The statements that turn format 1 into 2, 2 into 3, and so on.
-    upgrades: tuple[str, ...] = ()
 
 
 class _ForeignFile(sqlite3.DatabaseError):
@@ -178,9 +176,6 @@ class HistoryFile:
                 PRAGMA application_id = {self._schema.application_id};
                 PRAGMA user_version = {self._schema.version}; COMMIT;"""
             )
-        for old in range(scalar(db, "PRAGMA user_version"), self._schema.version):
-            upgrade = self._schema.upgrades[old - 1]
-            db.executescript(f"BEGIN; {upgrade}; PRAGMA user_version = {old + 1}; COMMIT;")
         return db
 
     def _check(self, db: Db) -> None:

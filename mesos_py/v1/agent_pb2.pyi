@@ -92,7 +92,6 @@ class Call(_message.Message):
         UPDATE_SECURITY_POLICY: Call._Type.ValueType  # 9
         UPDATE_HEALTH: Call._Type.ValueType  # 10
         UPDATE_DEVICES: Call._Type.ValueType  # 11
-        UPDATE_PAUSE: Call._Type.ValueType  # 12
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -107,7 +106,6 @@ class Call(_message.Message):
     UPDATE_SECURITY_POLICY: Call.Type.ValueType  # 9
     UPDATE_HEALTH: Call.Type.ValueType  # 10
     UPDATE_DEVICES: Call.Type.ValueType  # 11
-    UPDATE_PAUSE: Call.Type.ValueType  # 12
 
     @_typing.final
     class Register(_message.Message):
@@ -530,42 +528,6 @@ class Call(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
-    class UpdatePause(_message.Message):
-        """No agent sends this."""
-
-        DESCRIPTOR: _descriptor.Descriptor
-
-        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
-        TASK_ID_FIELD_NUMBER: _builtins.int
-        PAUSE_FIELD_NUMBER: _builtins.int
-        SEQUENCE_FIELD_NUMBER: _builtins.int
-        FAILED_FIELD_NUMBER: _builtins.int
-        sequence: _builtins.int
-        """That of the task's latest PAUSE_TASK on this stream, or 0 if there was none."""
-        failed: _builtins.bool
-        """Whether the task could not be paused. `pause.message` says why."""
-        @_builtins.property
-        def framework_id(self) -> _types_pb2.FrameworkID: ...
-        @_builtins.property
-        def task_id(self) -> _types_pb2.TaskID: ...
-        @_builtins.property
-        def pause(self) -> _types_pb2.TaskPause: ...
-        def __init__(
-            self,
-            *,
-            framework_id: _types_pb2.FrameworkID | None = ...,
-            task_id: _types_pb2.TaskID | None = ...,
-            pause: _types_pb2.TaskPause | None = ...,
-            sequence: _builtins.int = ...,
-            failed: _builtins.bool = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "pause", b"pause", "task_id", b"task_id"]  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "framework_id", b"framework_id", "pause", b"pause", "sequence", b"sequence", "task_id", b"task_id"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-    @_typing.final
     class Unregister(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -594,7 +556,6 @@ class Call(_message.Message):
     UPDATE_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     UPDATE_HEALTH_FIELD_NUMBER: _builtins.int
     UPDATE_DEVICES_FIELD_NUMBER: _builtins.int
-    UPDATE_PAUSE_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def register(self) -> Global___Call.Register: ...
@@ -620,8 +581,6 @@ class Call(_message.Message):
     def update_health(self) -> Global___Call.UpdateHealth: ...
     @_builtins.property
     def update_devices(self) -> Global___Call.UpdateDevices: ...
-    @_builtins.property
-    def update_pause(self) -> Global___Call.UpdatePause: ...
     def __init__(
         self,
         *,
@@ -637,11 +596,10 @@ class Call(_message.Message):
         update_security_policy: _security_pb2.Status | None = ...,
         update_health: Global___Call.UpdateHealth | None = ...,
         update_devices: Global___Call.UpdateDevices | None = ...,
-        update_pause: Global___Call.UpdatePause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_pause", b"update_pause", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_pause", b"update_pause", "update_security_policy", b"update_security_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_devices", b"update_devices", "update_health", b"update_health", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

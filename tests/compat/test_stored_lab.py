@@ -6,6 +6,7 @@ from dataclasses import asdict
 import pytest
 from google.protobuf.json_format import MessageToDict
 
+from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint
 from agent.core.state.journal import Kind
 from agent.devices import memo
@@ -87,6 +88,7 @@ def test_backup_keeps_its_records(fixtures):
 
 
 def test_checkpoint_keeps_the_running_tasks(stored):
+    migrate(stored / "lab/agent")
     checkpoint = Checkpoint(stored / "lab/agent")
     try:
         task_ids = [key[1] for kind, key, _ in checkpoint.read() if kind is Kind.TASK]

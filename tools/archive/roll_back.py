@@ -18,6 +18,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from agent.checkpoint import migrate as checkpoints
+from agent.checkpoint.store import NAME as CHECKPOINT
 from frameworks.jobs.core.state import migrate as job_records
 from frameworks.jobs.core.state import store
 from master.backup import file, offline
@@ -104,7 +105,9 @@ def _master(daemon: Daemon, *, apply: bool) -> dict[str, object]:
 
 def _agent(daemon: Daemon, *, apply: bool) -> dict[str, object]:
     path = daemon.work_dir / checkpoints.BACKUP
-    if not (is_migrated := checkpoints.is_current(daemon.work_dir)) or not path.exists():
+    checkpoint = daemon.work_dir / CHECKPOINT
+    is_migrated = checkpoint.exists() and not checkpoints.is_old(checkpoint)
+    if not is_migrated or not path.exists():
         return {"is_migrated": is_migrated}
     report = _report(path, checkpoints.losses(daemon.work_dir))
     if apply:

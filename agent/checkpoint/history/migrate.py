@@ -9,11 +9,12 @@ from typing import Final
 from agent.checkpoint.copies import copy_database, opened
 from mesos_py.base.history_file import NAME, is_corruption, scalar
 from mesos_py.errors import Unavailable
+from mesos_py.formats import backup_name
 from mesos_py.telemetry import logs
 
 log = logs.get("history")
 
-BACKUP: Final = f"{NAME}.before-format-2"
+BACKUP: Final = backup_name(NAME, 2)
 _TO_FORMAT_2: Final = """
 BEGIN;
 ALTER TABLE records ADD COLUMN launched REAL;

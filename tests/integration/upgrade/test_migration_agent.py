@@ -2,7 +2,6 @@
 
 import pytest
 
-from agent.checkpoint import migrate
 from tests.compat import live, samples
 from tests.compat.upgrading import source_of, upgrade, wait_for_file
 from tests.kit.cluster import Cluster
@@ -30,10 +29,13 @@ def test_task_survives_an_upgrade_and_a_rollback_that_deletes_no_data(tmp_path, 
         until(lambda: any(each.read_text() for each in agent.work_dir.glob("agents/**/file")))
         assert agent.stop() == 0
 
-        tasks, volumes, _ = migrate.losses(agent.work_dir)
-        assert "will be killed: new." in tasks
-        assert "will be forgotten: 'orders' of the role 'db'." in volumes
-        assert migrate.roll_back(agent.work_dir)
+        rollback = ["agent", "--recover=rollback", f"--work-dir={agent.work_dir}"]
+        rollback += ["--master", cluster.address]
+        done, repeated = cluster.cli(*rollback), cluster.cli(*rollback)
+        assert (done.code, repeated.code) == (0, 2)
+        assert "will be killed: new." in done.err
+        assert "will be forgotten: 'orders' of the role 'db'." in done.err
+        assert "nothing was changed" in repeated.err
         live.use_python(agent, release.python).start()
         assert source_of(agent) == release.source
 
