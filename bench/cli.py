@@ -85,11 +85,6 @@ _READERS: Final = {
 }
 
 
-def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: str | None) -> None:
-    if path is not None:
-        click.echo(f"--peer-load: {path} is not used; Apache Mesos gets our own load", err=True)
-
-
 @click.command()
 @click.argument("names", nargs=-1, type=click.Choice(list(BENCHES)))
 @click.option("--quick", is_flag=True, help="Run a short smoke test; timings are not meaningful.")
@@ -114,7 +109,6 @@ def _warn_of_peer_load(_context: click.Context, _option: click.Parameter, path: 
     help="The mesos-py command of another installation, for comparison "
     f"({', '.join(_READERS['master'])}). Repeatable.",
 )
-@click.option("--peer-load", hidden=True, expose_value=False, callback=_warn_of_peer_load)
 @click.option("--probes", type=click.IntRange(2), help="Number of 10 s probe tasks (scale).")
 @click.option(
     "--rate",

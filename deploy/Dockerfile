@@ -6,7 +6,7 @@
 # The base image (`--build-arg BASE=...`) needs glibc and Python 3.11 or later as `python3`. If
 # deploy/wheels exists, packages are installed only from there, which allows offline builds:
 #
-#   pip wheel --constraint constraints.txt --wheel-dir deploy/wheels '.[docker,network]'
+#   pip wheel --constraint constraints.txt --wheel-dir deploy/wheels '.[docker]'
 #
 # For `--image-providers docker`, the base image also needs runc, skopeo, umoci and tini.
 ARG BASE=python:3.11-slim
@@ -14,7 +14,7 @@ ARG BASE=python:3.11-slim
 ARG BUILD_BASE=${BASE}
 
 FROM ${BUILD_BASE} AS build
-ARG EXTRAS=docker,network
+ARG EXTRAS=docker
 WORKDIR /src
 COPY . .
 RUN python3 -m venv /opt/mesos-py \

@@ -156,7 +156,7 @@ def mpi_jobs(site: Site) -> Iterator[Submit]:
     """Start the batch system and yield a function that submits MPI jobs with qsub."""
     program, home = site.directory / "ranks", site.directory / "pbs"
     _run(["mpicc.openmpi", "-o", str(program), str(Path(als.__file__).with_name("ranks.c"))])
-    flags = [*site.flags(), "--job-mem-mb", str(TASK_MEM_MB[site.name]), "--state-dir", str(home)]
+    flags = [*site.flags(), "--job-mem", str(TASK_MEM_MB[site.name]), "--state-dir", str(home)]
     process = site.running.start(site.name, [*_CLI, "torque", "up", *flags])
 
     def submit(job: Job) -> Poll:

@@ -91,7 +91,6 @@ def command() -> None:
 @role_option
 @click.option("--user", help="User to run as on the agents.  [default: the identity's, or yours]")
 @priority_option
-@click.option("--beyond-guarantee", "beyond", is_flag=True, hidden=True)
 @click.option(
     "--start-timeout",
     "start_timeout_s",
@@ -157,8 +156,8 @@ def command() -> None:
     help="Working directory of the ranks.  [default: the sandbox]",
 )
 @click.option(
-    "--address",
     "--advertise-ip",
+    "address",
     default="",
     help=(
         "IPv4 address of this machine that all agents can reach.  [default: from the route "
@@ -202,9 +201,6 @@ def run(master: str | None, **options: Any) -> None:
 
     _run_in_job(options)
     settings = build_settings(master or default_master(), options)
-    if options["beyond"]:
-        text = "--beyond-guarantee has no effect, because any job may exceed its guarantee"
-        click.echo(f"mesos-py mpi: warning: {text}", err=True)
 
     async def go() -> int:
         return await Runner(settings).run()
@@ -291,7 +287,9 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
         try:
             ipaddress.IPv4Address(options["address"])
         except ValueError:
-            raise InvalidValue("--address", options["address"], "must be an IPv4 address") from None
+            raise InvalidValue(
+                "--advertise-ip", options["address"], "must be an IPv4 address"
+            ) from None
     image, limit_s = options["image"], options["time_limit_s"]
     if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
         raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")

@@ -60,5 +60,5 @@ class JobNetwork:
 
 def _client_address(hosts: Sequence[str]) -> str:
     """Return the address on the route to the first host, or loopback if all hosts are this one."""
-    address = own_address(hosts[0], "--address")
+    address = own_address(hosts[0], "--advertise-ip")
     return "127.0.0.1" if all(each == address for each in hosts) else address

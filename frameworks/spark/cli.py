@@ -99,7 +99,6 @@ def _property_options(function: F) -> F:
             _state_dir_option,
             click.option(
                 "--host",
-                "--advertise-ip",
                 default="",
                 metavar="ADDRESS",
                 help="Address at which agents reach this machine.  "

@@ -11,13 +11,13 @@ from frameworks.webfarm.core.haproxy import Front
 from frameworks.webfarm.core.policy import Limits
 from frameworks.webfarm.core.server import Apache
 from mesos_py import Resources
-from mesos_py.base.state_directories import old_or_new_state_directory
+from mesos_py.base.state_directories import home_or_state_directory
 from mesos_py.config import flags
 from mesos_py.config.flags import at_least, between, flag
 from mesos_py.telemetry import logs
 
 ENV_PREFIX: Final = "MESOS_PY_WEBFARM_"
-STATE_DIRECTORY: Final = old_or_new_state_directory("webfarm")
+STATE_DIRECTORY: Final = home_or_state_directory("webfarm")
 
 
 @dataclass(frozen=True)
@@ -29,14 +29,12 @@ class FarmFlags:
         kind=flags.integer,
         check=at_least(1),
         help="Minimum number of servers",
-        aliases=("min-workers",),
     )
     max: int = flag(
         8,
         kind=flags.integer,
         check=at_least(1),
         help="Maximum number of servers",
-        aliases=("max-workers",),
     )
     target_sessions: float = flag(
         150.0,

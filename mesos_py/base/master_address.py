@@ -7,5 +7,3 @@ from typing import Final
 MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
 MASTER_PORT: Final = 5060
 DEFAULT_MASTER: Final = f"127.0.0.1:{MASTER_PORT}"
-# MapReduce and Torque defaulted to port 5050 up to 0.2.0, and a master may still serve gRPC there.
-DEFAULT_OR_OLD_MASTER: Final = f"{DEFAULT_MASTER},127.0.0.1:5050"

@@ -11,11 +11,8 @@ def state_directory(name: str) -> Path:
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "mesos-py", name)
 
 
-def old_or_new_state_directory(name: str) -> Path:
-    """Return the legacy directory ~/.mesos-py/NAME if it exists, or else `state_directory(name)`.
-
-    The legacy directory was the default up to release 0.2.0.
-    """
-    old = Path.home() / ".mesos-py" / name
+def home_or_state_directory(name: str) -> Path:
+    """Return ~/.mesos-py/NAME if the user has state there, or else `state_directory(name)`."""
+    in_home = Path.home() / ".mesos-py" / name
     # A dangling symlink counts as existing, because its target disk may not be mounted yet.
-    return old if os.path.lexists(old) else state_directory(name)
+    return in_home if os.path.lexists(in_home) else state_directory(name)

@@ -101,21 +101,16 @@ def _identity_role() -> str:
     return default_role()
 
 
-def master_option_with(fallback: str) -> Callable[[F], F]:
-    """Return the --master option. Its value is None if the command should use `fallback`."""
+def master_option(function: F) -> F:
+    """Add --master to a command. Its value is None if no master is configured."""
     return click.option(
         "--master",
         metavar="HOST:PORT[,...]|zk[+tls]://...",
         envvar=MASTER_VARIABLE,
         callback=_resolve_master,
         help=f"Master address.  [environment: {MASTER_VARIABLE}; default: the identity's, or "
-        f"{fallback}]",
-    )
-
-
-def master_option(function: F) -> F:
-    """Add --master to a command. Its value is None if no master is configured."""
-    return master_option_with(master_address.DEFAULT_MASTER)(function)
+        f"{master_address.DEFAULT_MASTER}]",
+    )(function)
 
 
 role_option: Final = click.option(

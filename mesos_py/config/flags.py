@@ -86,11 +86,6 @@ class Flag(Generic[T]):
     check: Check | None
     secret: bool
     group: str = DEFAULT_GROUP
-    aliases: tuple[str, ...] = ()
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        return (self.name, *self.aliases)
 
     @property
     def default_text(self) -> str:
@@ -111,7 +106,6 @@ class _FlagSpec:
     check: Check | None
     secret: bool
     group: str
-    aliases: tuple[str, ...]
 
 
 class _Required:
@@ -131,7 +125,6 @@ def flag(
     check: Check | None = ...,
     secret: bool = ...,
     group: str = ...,
-    aliases: tuple[str, ...] = ...,
 ) -> T: ...
 @overload
 def flag(
@@ -143,7 +136,6 @@ def flag(
     check: Check | None = ...,
     secret: bool = ...,
     group: str = ...,
-    aliases: tuple[str, ...] = ...,
 ) -> T | None: ...
 @overload
 def flag(
@@ -155,7 +147,6 @@ def flag(
     check: Check | None = ...,
     secret: bool = ...,
     group: str = ...,
-    aliases: tuple[str, ...] = ...,
 ) -> T: ...
 def flag(
     default: Any,
@@ -166,7 +157,6 @@ def flag(
     check: Check | None = None,
     secret: bool = False,
     group: str = DEFAULT_GROUP,
-    aliases: tuple[str, ...] = (),
 ) -> Any:
     """Declare a dataclass field as a flag.
 
@@ -179,9 +169,8 @@ def flag(
         check: Validator that raises ValueError or InvalidValue.
         secret: Mask the value in all output.
         group: Heading under which a `GroupedCommand` lists the flag in --help.
-        aliases: Other names, accepted on the command line, in the environment and in files.
     """
-    metadata = {_METADATA: _FlagSpec(name, kind, help, check, secret, group, aliases)}
+    metadata = {_METADATA: _FlagSpec(name, kind, help, check, secret, group)}
     if isinstance(default, _Required):
         # Keyword-only, so that the field can follow fields with defaults.
         return dataclasses.field(kw_only=True, metadata=metadata)
@@ -203,9 +192,8 @@ def flags_of(cls: type[Any]) -> list[Flag[Any]]:
         stem = field.name.removesuffix(_UNITS.get(declared.kind.name, ""))
         name = declared.name or stem.replace("_", "-")
         required = field.default is dataclasses.MISSING
-        for spelling in (name, *declared.aliases):
-            if spelling == CONFIG or any(spelling in other.names for other in flags):
-                raise TypeError(f"{cls.__name__}: the flag name {spelling!r} is taken")
+        if name == CONFIG or any(other.name == name for other in flags):
+            raise TypeError(f"{cls.__name__}: the flag name {name!r} is taken")
         flags.append(
             Flag(
                 name=name,
@@ -217,7 +205,6 @@ def flags_of(cls: type[Any]) -> list[Flag[Any]]:
                 check=declared.check,
                 secret=declared.secret,
                 group=declared.group,
-                aliases=declared.aliases,
             )
         )
     return flags
@@ -373,7 +360,7 @@ def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str
 
     These only merit a warning, because Kubernetes sets names like `<SERVICE>_PORT_5050_TCP`.
     """
-    known = {variable_of(env_prefix, name) for each in flags_of(cls) for name in each.names}
+    known = {variable_of(env_prefix, each.name) for each in flags_of(cls)}
     known.update((f"{env_prefix}CONFIG", _CLIENT_VARIABLE))
     return sorted(name for name in environ if name.startswith(env_prefix) and name not in known)
 
@@ -385,7 +372,7 @@ def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None =
     for each in flags_of(cls):
         if group is not None and each.group != group:
             continue
-        row = [", ".join(f"`--{name}`" for name in each.names)]
+        row = [f"`--{each.name}`"]
         if env_prefix:
             row.append(f"`{variable_of(env_prefix, each.name)}`")
         default = "(see description)" if each.secret and each.default else each.default_text
@@ -417,7 +404,7 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
     help_text = f"{each.help}  [{'; '.join(notes)}]" if notes else each.help
     if each.kind.name == boolean.name:
         return click.option(
-            *(f"--{name}/--no-{name}" for name in each.names),
+            f"--{each.name}/--no-{each.name}",
             default=None,
             help=help_text,
             cls=_GroupedOption,
@@ -425,7 +412,7 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
         )
     # Values are parsed in `load`, so that errors are the same for every source.
     return click.option(
-        *(f"--{name}" for name in each.names),
+        f"--{each.name}",
         metavar=each.kind.metavar,
         help=help_text,
         cls=_GroupedOption,
@@ -444,14 +431,14 @@ def _with_file_uris(each: Flag[Any]) -> Flag[Any]:
 
 
 def _from_command_line(flags: list[Flag[Any]], given: Mapping[str, object]) -> dict[str, Any]:
-    known = {name: each for each in flags for name in each.names}
+    known = {each.name: each for each in flags}
     values: dict[str, Any] = {}
     for key, value in given.items():
         name = key.replace("_", "-")
         if name not in known:
             raise _unknown_flag_error(name, known, "on the command line")
         if value is not None:
-            _store(values, known[name], value, f"--{name} on the command line")
+            values[name] = _parse_value(known[name], value, f"--{name} on the command line")
     return values
 
 
@@ -460,9 +447,10 @@ def _from_environment(
 ) -> dict[str, Any]:
     values: dict[str, Any] = {}
     for each in flags:
-        for variable in (variable_of(env_prefix, name) for name in each.names):
-            if variable in environ:
-                _store(values, each, environ[variable], f"{variable} in the environment")
+        variable = variable_of(env_prefix, each.name)
+        if variable in environ:
+            source = f"{variable} in the environment"
+            values[each.name] = _parse_value(each, environ[variable], source)
     return values
 
 
@@ -473,13 +461,13 @@ def _from_file(
         return {}
     content = textfiles.parse_toml(CONFIG, config_text, source=config_name)
     _check_tables(content, table, config_name, warn)
-    known = {name: each for each in flags for name in each.names}
+    known = {each.name: each for each in flags}
     values: dict[str, Any] = {}
     for key, value in cast("dict[str, object]", content.get(table, {})).items():
         source = f"[{table}] of {config_name}"
         if key not in known:
             raise _unknown_flag_error(key, known, f"in {source}")
-        _store(values, known[key], value, f"{key} in {source}")
+        values[key] = _parse_value(known[key], value, f"{key} in {source}")
     for name, value in values.items():
         if known[name].kind is config_path and value is not None:
             values[name] = Path(config_name.removeprefix("file://")).absolute().parent / value
@@ -501,21 +489,6 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
         warn(f"{config_name}: unknown table [{key}] is ignored")
     if table not in content:
         warn(f"{config_name} has no [{table}] table, so none of it is used")
-
-
-def _store(values: dict[str, Any], each: Flag[Any], given: object, source: str) -> None:
-    """Parse a flag's value and store it in `values`.
-
-    Raises InvalidValue if `source` gives different values for two aliases of the flag.
-    """
-    value = _parse_value(each, given, source)
-    if values.setdefault(each.name, value) != value:
-        raise InvalidValue(
-            each.name,
-            "***" if each.secret else given,
-            f"conflicts with another name of the same flag (given by {source}; "
-            f"names: {', '.join(each.names)})",
-        )
 
 
 def _parse_value(each: Flag[Any], given: object, source: str) -> Any:

@@ -16,8 +16,6 @@ from mesos_py.futures.scheduler import CallScheduler
 from mesos_py.futures.script_modules import ScriptModules
 from mesos_py.futures.settings import CallOptions, Settings
 from mesos_py.futures.versions import VersionCheck
-from mesos_py.model.task_features import require_support
-from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize
 
 # Import the thread pool module before `_finish_at_exit` is registered, because exit hooks run in
@@ -68,11 +66,6 @@ class Session:
         try:
             _open_sessions.add(self)
             self._scheduler(size).wait_until_subscribed()
-            if self.settings.venv:
-                with OperatorClient(
-                    self.settings.master, identity=self.settings.identity
-                ) as client:
-                    require_support([e.agent_info for e in client.agents()], "project=", "venv")
             if self._upload is not None:
                 self._upload.open()
                 self.settings.uris.append(self._upload.uri)

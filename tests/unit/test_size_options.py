@@ -20,9 +20,9 @@ from master.flags import MasterFlags
 from mesos_py import InvalidValue, Resources
 from mesos_py.builders.containers import parse_rlimit
 from mesos_py.cli.commands.access.shell import as_run_options
-from mesos_py.cli.commands.tasks.run import spec_of
 from mesos_py.cli.main import group
 from mesos_py.cli.options import KindType
+from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.config import flags
 from mesos_py.policy import parse_amounts
 
@@ -111,7 +111,7 @@ def test_size_option_discovery_finds_options_of_every_kind():
         "mpi run --mem",
         "run --disk",
         "spark submit --driver-memory",
-        "torque up --job-mem-mb",
+        "torque up --job-mem",
         "volume grow --by",
     }
 
@@ -138,7 +138,7 @@ def test_invalid_size_error_names_the_option_and_value_for_every_size_option():
     [
         ("run --mem", 2048),
         ("volume create --disk", 2048),
-        ("torque up --job-mem-mb", 2048),
+        ("torque up --job-mem", 2048),
         ("spark up --executor-memory", 2048),
         ("logs --bytes", 2048 / MB),
         ("agent --fetcher-cache-size", 2048 / MB),

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import click
 
-from mesos_py.base.state_directories import old_or_new_state_directory
+from mesos_py.base.state_directories import home_or_state_directory
 from mesos_py.cli.bare_numbers import note_size, note_time_limit
 from mesos_py.cli.commands.tasks.run import command as run_command
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
@@ -24,7 +24,7 @@ from mesos_py.cli.topology_option import TOPOLOGY_OPTIONS
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.telemetry.logs import FORMATS, LEVELS
 
-STATE_DIRECTORY: Final = old_or_new_state_directory("flow")
+STATE_DIRECTORY: Final = home_or_state_directory("flow")
 # The options of `mesos-py run` that choose another way of scheduling.
 _NOT_FOR_FLOW: Final = (
     *("scheduling", "spread", "gang", "precedence", "detach"),

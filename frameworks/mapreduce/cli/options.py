@@ -14,7 +14,7 @@ from frameworks.mapreduce.client import (
     from_environment,
 )
 from mesos_py.base.ids import check_role
-from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER, MASTER_VARIABLE
+from mesos_py.base.master_address import DEFAULT_MASTER, MASTER_VARIABLE
 from mesos_py.cli.options import expand_file_uri
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import default_role
@@ -55,7 +55,7 @@ def target_options(function: F) -> F:
             callback=expand_file_uri,
             help=(
                 "Run on this cluster with an embedded tracker.  [environment: "
-                f"{MASTER_VARIABLE}; default: the identity's, or {DEFAULT_OR_OLD_MASTER}]"
+                f"{MASTER_VARIABLE}; default: the identity's, or {DEFAULT_MASTER}]"
             ),
         ),
         tracker_option,

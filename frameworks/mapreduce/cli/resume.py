@@ -6,8 +6,7 @@ import time
 
 import click
 
-from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER
-from mesos_py.cli.options import master_option_with, naming_the_default
+from mesos_py.cli.options import master_option, naming_the_default
 from mesos_py.security.defaults import default_master, default_role
 
 
@@ -15,7 +14,7 @@ from mesos_py.security.defaults import default_master, default_role
 @click.option(
     "--state", metavar="URL", required=True, help="State directory of the stopped tracker."
 )
-@master_option_with(DEFAULT_OR_OLD_MASTER)
+@master_option
 @click.option(
     "--role",
     default=default_role,
@@ -40,7 +39,7 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     from mesos_py.telemetry import logs
 
     logs.setup("error")
-    where = master or default_master(fallback=DEFAULT_OR_OLD_MASTER)
+    where = master or default_master()
     target = Target(master=where, state=state, role=role)
     with naming_the_default(master):
         check_master(where)

@@ -7,7 +7,7 @@ from typing import Final
 
 from frameworks.mapreduce.client.base import Client
 from frameworks.mapreduce.client.base import Target as Target
-from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER
+from mesos_py.base.master_address import DEFAULT_MASTER
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import default_master
 
@@ -27,7 +27,7 @@ def from_environment(target: Target) -> Target:
     tracker = os.environ.get(TRACKER_VARIABLE, "")
     if tracker:
         return Target(tracker=tracker)
-    master = default_master(fallback=DEFAULT_OR_OLD_MASTER)
+    master = default_master()
     return Target(master=master, state=target.state, role=target.role)
 
 
@@ -49,6 +49,6 @@ def connect(target: Target, *, output: str = "", job_id: str = "") -> Client:
     from frameworks.mapreduce.client.embedded import EmbeddedClient, check_master
     from frameworks.mapreduce.tracker.state.directory import temporary_state_url
 
-    check_master(chosen.master or DEFAULT_OR_OLD_MASTER)
+    check_master(chosen.master or DEFAULT_MASTER)
     state = chosen.state or temporary_state_url(output, job_id)
     return EmbeddedClient(chosen, state, temporary=not chosen.state)

@@ -171,4 +171,4 @@ def _interface_of(address: str) -> str:
     for name, entries in psutil.net_if_addrs().items():
         if any(each.family == socket.AF_INET and each.address == address for each in entries):
             return name
-    raise InvalidValue("--address", address, "is not an address of this machine")
+    raise InvalidValue("--advertise-ip", address, "is not an address of this machine")

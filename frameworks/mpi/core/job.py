@@ -383,7 +383,7 @@ class Job:
             hint = (
                 "; not running yet: " + ", ".join(t.host.hostname for t in tasks)
                 if tasks
-                else f"; can {', '.join(waiting)} reach the launcher (--address)?"
+                else f"; can {', '.join(waiting)} reach the launcher (--advertise-ip)?"
             )
             within = f"within {self._start_timeout_s:g} s"
             why = f"{self._names(missing)} did not start {within}{hint}"

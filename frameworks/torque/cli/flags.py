@@ -9,7 +9,7 @@ from typing import Final
 
 from frameworks.torque.options import TorqueOptions
 from mesos_py.base.ids import check_role
-from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER, MASTER_VARIABLE
+from mesos_py.base.master_address import DEFAULT_MASTER, MASTER_VARIABLE
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, flag
 from mesos_py.config.textfiles import expand_file_uri
@@ -30,14 +30,14 @@ class UpFlags:
         help="Directory for the queue and other state; each batch server needs its own",
     )
     master: str = flag(
-        DEFAULT_OR_OLD_MASTER,
+        DEFAULT_MASTER,
         kind=config.text,
         check=config.not_empty,
         secret=True,
         help=(
             "Master address: HOST:PORT, a comma-separated list, or "
             "zk://[user:pass@]h1:p1,h2:p2/path "
-            f"(default: {MASTER_VARIABLE}, the identity's, or {DEFAULT_OR_OLD_MASTER})"
+            f"(default: {MASTER_VARIABLE}, the identity's, or {DEFAULT_MASTER})"
         ),
     )
     backend: str = flag(
@@ -50,14 +50,12 @@ class UpFlags:
         kind=config.integer,
         check=at_least(0),
         help="Minimum number of nodes, kept even without jobs",
-        aliases=("min-workers",),
     )
     max_nodes: int = flag(
         100,
         kind=config.integer,
         check=at_least(1),
         help="Maximum number of nodes",
-        aliases=("max-workers",),
     )
     idle_s: float = flag(
         60.0,
@@ -76,7 +74,7 @@ class UpFlags:
         kind=config.megabytes,
         check=at_least(1),
         help="Default memory per CPU for jobs that do not request memory",
-        aliases=("job-mem",),
+        name="job-mem",
     )
     beyond_guarantee: bool = flag(
         False,

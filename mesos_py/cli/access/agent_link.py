@@ -54,8 +54,6 @@ def place_of(client: OperatorClient, task: Task) -> Place:
     agents = client.agents(agent_ids=[task.agent_id.value])
     address = address_of(agents, task)
     info = next(each.agent_info for each in agents if each.agent_info.id == task.agent_id)
-    if "terminal" not in info.task_features:
-        raise Refused(f"agent {info.hostname} is too old for this command; upgrade it")
     return Place(task, container.value, address, info.hostname)
 
 

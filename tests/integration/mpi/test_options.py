@@ -81,8 +81,6 @@ def test_mpi_job_above_its_roles_limit_is_refused(cluster):
 def test_mpi_job_may_exceed_its_roles_guarantee(cluster):
     ended = job(cluster, "-n", "2", "--role", "promised", "true")
     assert ended.code == 0, ended.err
-    ended = job(cluster, "-n", "2", "--role", "promised", "--beyond-guarantee", "true")
-    assert (ended.code, "--beyond-guarantee has no effect" in ended.err) == (0, True), ended.err
 
 
 def test_proxies_form_one_gang_with_the_jobs_priority_and_end_at_its_time_limit(cluster):

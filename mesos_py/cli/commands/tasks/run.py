@@ -10,7 +10,6 @@ import click
 
 from mesos_py.cli import process
 from mesos_py.cli.bare_numbers import note_size
-from mesos_py.cli.default_names import MAX_NAME, default_name
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import (
     DURATION,
@@ -22,45 +21,22 @@ from mesos_py.cli.options import (
 )
 from mesos_py.cli.running import local_files, stdio_options
 from mesos_py.cli.running.command_line import RunCommand
-from mesos_py.cli.running.container_options import container_of
 from mesos_py.cli.running.detach_options import detach_options, refuse_detach_options
 from mesos_py.cli.running.gang_options import gang_flag, gang_options, topology_of
 from mesos_py.cli.running.help import SECTIONS, SIMILAR_OPTIONS
 from mesos_py.cli.running.pause_options import pause_option
 from mesos_py.cli.running.project_options import project_options, resolved
 from mesos_py.cli.running.resource_options import gpu_defaults
-from mesos_py.cli.running.spec_options import (
-    charged,
-    command_of,
-    health_of,
-    spec_of,
-)
+from mesos_py.cli.running.spec_options import charged, spec_of
 from mesos_py.cli.running.stop_options import stop_options
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.upload_option import upload_options, uploaded
-from mesos_py.cli.uri_option import uri_of
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from mesos_py.cli.running.job import Job
     from mesos_py.cli.running.runner import Settings
     from mesos_py.cli.running.shared import SharedOptions
-
-# Some of these names are re-exported, because earlier releases defined them in this module.
-__all__ = [
-    "MAX_INSTANCES",
-    "MAX_NAME",
-    "command",
-    "command_of",
-    "container_of",
-    "default_name",
-    "execute",
-    "health_of",
-    "settings_of",
-    "shared_options_of",
-    "spec_of",
-    "uri_of",
-]
 
 MAX_INSTANCES: Final = 10_000
 MAX_FAILOVER_S: Final = 365 * 86400.0
@@ -406,7 +382,6 @@ def execute(master: str | None, job: Job, settings: Settings, *, names_mem: bool
     from mesos_py.cli.deadline import Deadline
     from mesos_py.cli.running.runner import CONNECT_S, Runner
     from mesos_py.election.zookeeper.url import is_zookeeper
-    from mesos_py.model.task_features import require_support
     from mesos_py.operator import OperatorClient
     from mesos_py.telemetry import logs
     from mesos_py.v1.operator_pb2 import Call
@@ -433,10 +408,6 @@ def execute(master: str | None, job: Job, settings: Settings, *, names_mem: bool
                     client.execute(Call(type=Call.GET_HEALTH))
             if not names_mem:
                 _apply_default_mem(job, settings)
-            if job.spec.venv or job.spec.outputs:
-                with OperatorClient(settings.master) as client:
-                    agents = [each.agent_info for each in client.agents()]
-                require_support(agents, "--project" if job.spec.venv else "--output", "venv")
             user, quiet = settings.framework.user, settings.quiet
             sending = uploaded(
                 files.paths,

@@ -49,7 +49,7 @@ def test_file_option_keeps_the_symlink_name_not_the_target_name(tmp_path):
         (("--file", "/etc", "ring"), "--file: '/etc': does not exist or is not a file"),
         (("-e", "1A=b", "true"), "--env"),
         (("-e", "NOT_IN_HERE", "true"), "is not set in the environment"),
-        (("--address", "host", "true"), "must be an IPv4 address"),
+        (("--advertise-ip", "host", "true"), "must be an IPv4 address"),
         (("--cpus", "0", "--mem", "0", "true"), "at least one of --cpus and --mem"),
         (("--cpus", "-1", "true"), "--cpus"),
         (("--uri", "", "true"), "--uri"),

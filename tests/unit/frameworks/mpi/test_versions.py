@@ -100,5 +100,5 @@ def test_open_mpi_5_daemon_command_sets_home_and_omits_the_launchers_network_int
 
 def test_open_mpi_5_rejects_a_launcher_address_of_another_machine():
     assert "prte_if_include" not in OpenMpi5().runtime_options(LAUNCH)
-    with pytest.raises(InvalidValue, match=r"--address.*not an address of this machine"):
+    with pytest.raises(InvalidValue, match=r"--advertise-ip.*not an address of this machine"):
         OpenMpi5().runtime_options(replace(LAUNCH, address="192.0.2.9"))

@@ -37,7 +37,7 @@ def test_torque_cli_master_address_comes_from_the_option_then_environment_then_d
 
 
 def test_job_memory_option_accepts_size_units(served, tmp_path):
-    CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), "--job-mem-mb", "2GB"])
+    CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), "--job-mem", "2GB"])
     assert str(served[0].job_mem_mb) == "2048"
 
 

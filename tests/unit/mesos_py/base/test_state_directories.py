@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.base.state_directories import old_or_new_state_directory
+from mesos_py.base.state_directories import home_or_state_directory
 
 
 @pytest.fixture
@@ -14,12 +14,12 @@ def home(tmp_path, monkeypatch):
 
 def test_new_state_goes_under_the_xdg_directory(home, monkeypatch):
     (home / ".mesos-py/webfarm").mkdir(parents=True)
-    assert old_or_new_state_directory("flow") == home / ".local/state/mesos-py/flow"
+    assert home_or_state_directory("flow") == home / ".local/state/mesos-py/flow"
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "xdg"))
-    assert old_or_new_state_directory("flow") == home / "xdg/mesos-py/flow"
+    assert home_or_state_directory("flow") == home / "xdg/mesos-py/flow"
 
 
-def test_existing_legacy_state_directory_is_preferred_to_the_xdg_one(home):
+def test_existing_state_directory_in_the_home_is_preferred_to_the_xdg_one(home):
     (home / ".mesos-py/flow").mkdir(parents=True)
     (home / ".local/state/mesos-py/flow").mkdir(parents=True)
-    assert old_or_new_state_directory("flow") == home / ".mesos-py/flow"
+    assert home_or_state_directory("flow") == home / ".mesos-py/flow"

@@ -1,11 +1,8 @@
 """The master that commands and clients use when none is given."""
 
-import socket
-
 import pytest
 
 from frameworks.mapreduce import client as mapreduce
-from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER
 from mesos_py.operator import OperatorClient
 from tests.unit.mesos_py.cli.fake_master import agent
 
@@ -20,23 +17,10 @@ def test_operator_client_without_an_identity_takes_the_master_from_the_environme
         assert len(client.agents()) == 1
 
 
-@pytest.mark.parametrize("usual_port_serves", [True, False])
-def test_default_master_falls_back_to_the_legacy_port_only_if_the_usual_one_is_closed(
-    make_master, monkeypatch, usual_port_serves
-):
-    usual, old = make_master(), make_master()
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        # The test's own ports stand in for 5060 and 5050.
-        ports = {":5060": usual.port if usual_port_serves else closed.getsockname()[1]}
-        ports[":5050"] = old.port
-        default = ",".join(
-            f"127.0.0.1:{ports[each[-5:]]}" for each in DEFAULT_OR_OLD_MASTER.split(",")
-        )
-        monkeypatch.setattr(mapreduce, "DEFAULT_OR_OLD_MASTER", default)
-        with OperatorClient(mapreduce.from_environment(mapreduce.Target()).master) as client:
-            client.agents()
-    assert (bool(usual.calls), bool(old.calls)) == (usual_port_serves, not usual_port_serves)
+def test_mapreduce_client_defaults_to_the_same_master_as_other_commands(monkeypatch):
+    monkeypatch.delenv("MESOS_PY_IDENTITY", raising=False)
+    monkeypatch.delenv("MESOS_PY_MASTER", raising=False)
+    assert mapreduce.from_environment(mapreduce.Target()).master == "127.0.0.1:5060"
 
 
 @pytest.mark.parametrize(
