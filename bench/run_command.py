@@ -157,8 +157,7 @@ def _measure_round(
             if name == _OWN:
                 # The speed of a shared host drifts, so each command gets its own floor.
                 found[kind, command][_FLOOR] = cluster.cpu_ms(_FLOOR)
-            if command != "queue" or cluster.has_queue:
-                found[kind, command][name] = cluster.cpu_ms(line)
+            found[kind, command][name] = cluster.cpu_ms(line)
     return found
 
 
@@ -186,8 +185,6 @@ class _Cluster:
         self._env |= {"MESOS_PY_MASTER": master, "MESOS_PY_IDENTITY": identity}
         self._run("mesos-py slurm install bin")
         self._run("sbatch --mem 32 --wrap 'exec sleep infinity'")
-        # Release 0.4.0 lacks this command.
-        self.has_queue = "\n  queue " in self._run("mesos-py --help")
 
     def cpu_ms(self, line: str) -> float:
         """Run a command, and return its user and system time."""

@@ -30,8 +30,8 @@ ZONE: Final = "zone"
 MAX_PATTERN_CHARS: Final = 1000
 
 # The names of synthetic attributes that mark an agent as lacking an image runtime. A scheduler that
-# needs the runtime asks for agents without the attribute. This constraint also accepts older
-# agents, and works with older masters. Real attribute names cannot contain a colon.
+# needs the runtime asks for agents without the attribute. Real attribute names cannot contain a
+# colon.
 _LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 # The prefix of the synthetic attributes that an agent has if its GPUs are of the named model.

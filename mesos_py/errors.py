@@ -169,7 +169,7 @@ class Forbidden(Refused):
 class FrameworkRemoved(Refused):
     """The framework was torn down or its failover timeout expired. Subscribe with a new id.
 
-    For compatibility, `code` is the same as for `Refused`, which earlier releases raised instead.
+    Its `code` is that of `Refused`.
     """
 
 

@@ -140,7 +140,7 @@ class OperatorClient(leader_client.LeaderClient):
         """Return the registered agents and their resources.
 
         The arguments filter the reply, which helps on a large cluster. The result can still have
-        other agents, because masters before 0.4.0 ignore the arguments.
+        other agents, because a long list of IDs is not sent.
 
         Args:
             agent_ids: The IDs of the agents that the caller needs.
@@ -168,7 +168,7 @@ class OperatorClient(leader_client.LeaderClient):
         """Return active, unreachable and completed tasks in that order, filtered by any ids.
 
         `search` is a task's name or a part of its ID, and `max_completed` limits the number of
-        completed tasks. Masters before 0.4.0 ignore both.
+        completed tasks.
         """
         call = pb.Call(type=pb.Call.GET_TASKS)
         if search:
@@ -489,7 +489,7 @@ class OperatorClient(leader_client.LeaderClient):
             max_grace_s: Cap on kill grace periods, also used for tasks that have none.
             mark_gone: Remove the agent permanently once it is drained.
             deadline_s: How long services may take to move their instances before any task is
-                killed. By default, and with a master before 0.4.0, tasks are killed at once.
+                killed. By default, tasks are killed at once.
         """
         call = pb.Call(type=pb.Call.DRAIN_AGENT)
         call.drain_agent.agent_id.value = agent_id

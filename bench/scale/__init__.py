@@ -1,8 +1,7 @@
 """Benchmark of a new framework's scheduling delay and the master's load on a full cluster.
 
-The following targets do not affect whether the benchmark passes. With 50,000 agents, the scheduling
-process uses at most 55% of release 0.3.0's CPU per task, and all processes together 85% of release
-0.4.0's. With 10,000 agents, Apache Mesos uses 8 times as much CPU as all of the master's processes.
+One target does not affect whether the benchmark passes: with 10,000 agents, Apache Mesos uses 8
+times as much CPU as all of the master's processes.
 """
 
 from __future__ import annotations

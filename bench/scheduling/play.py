@@ -1,7 +1,7 @@
 """Replay a trace with whichever mesos-py is on `PYTHONPATH`, and print its starts and kills.
 
-The GPU benchmark runs this file as a script. The script uses only APIs that older mesos-py releases
-also have, so that those releases can be measured with the same input and the same arithmetic.
+The GPU benchmark runs this file as a script. It can therefore measure another checkout with the
+same input and the same arithmetic.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from mesos_py.resources import Resources
 
 
 class _Player(job_player._Player):
-    """A trace player that records when tasks are killed, which older mesos-py releases do not."""
+    """A trace player that records when tasks are killed."""
 
     def __init__(self, jobs: Sequence[TraceJob], scenario: Scenario) -> None:
         super().__init__(jobs, scenario, lambda _: None)

@@ -405,7 +405,7 @@ ORDER_FIELDS = _declare(
 
 HADOOP: Final = "hadoop"
 RAW: Final = "raw"
-# Submission always stores this property. Job files without it predate it and run as raw.
+# Submission always stores this property. A stored job without it runs as raw.
 RECORDS = _declare(
     "mesos.streaming.records",
     _one_of("lines", HADOOP, RAW),

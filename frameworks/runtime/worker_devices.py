@@ -18,7 +18,7 @@ def addresses(resource: str, count: int, environ: Mapping[str, str]) -> list[str
         # A resource without devices, such as licenses, has no IDs, so number its units from 0.
         return assigned or list(map(str, range(count)))
     if len(assigned) != count:
-        raise MesosPyError(f"the agent assigned {len(assigned)} of {count} GPUs: upgrade it")
+        raise MesosPyError(f"the agent assigned {len(assigned)} of {count} GPUs")
     # Prefer CUDA_VISIBLE_DEVICES. If the agent isolates devices, CUDA numbers the task's GPUs from
     # 0, which differs from the host's numbering.
     visible = _listed(environ, _CUDA)

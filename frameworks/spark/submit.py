@@ -128,8 +128,7 @@ def run_shared(
     warnings = _Warnings()
     for text in settings.count_warnings(merged):
         warnings.show(text)
-    # Mode "a+" skips old warnings by starting at the end of the file. It also creates the file,
-    # which a cluster started by mesos-py 0.2.0 lacks.
+    # Mode "a+" skips old warnings by starting at the end of the file.
     with (
         (state_dir / shared.WARNINGS_FILE).open("a+") as file,
         temporary_directory(_PREFIX) as directory,

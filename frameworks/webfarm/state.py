@@ -92,7 +92,7 @@ class StateDirectory:
         last, record = self.request(), self.record()
         number = max(last.number if last else 0, record.handled if record else 0) + 1
         request = Request(number, site, down)
-        # Version 1 stays implicit: a wrapper started before the upgrade rejects unknown keys.
+        # A file without a format key has version 1.
         write_atomically(self.path / REQUEST_FILE, json.dumps(asdict(request)))
         return request
 

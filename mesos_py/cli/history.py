@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import time
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
@@ -16,8 +16,6 @@ from mesos_py.v1 import history_pb2
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
-
-TOO_OLD: Final = "this master's release keeps no history; upgrade it"
 
 
 def ago(option: str, seconds: float) -> float:
@@ -43,12 +41,7 @@ def read(client: OperatorClient, query: history_pb2.TaskQuery, limit: int) -> hi
     found = history_pb2.Tasks()
     while True:
         query.limit, query.page = min(MAX_PAGE, limit - len(found.records)), found.next_page
-        try:
-            page = client.task_history(query)
-        except InvalidValue as error:
-            if error.field != "type":
-                raise
-            page = history_pb2.Tasks(coverage=history_pb2.Coverage(gaps=[TOO_OLD]))
+        page = client.task_history(query)
         found.MergeFrom(page)
         found.next_page = page.next_page
         if not page.next_page or len(found.records) >= limit:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import find, history, work
 from mesos_py.cli.names import MAX_LISTED
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable, UnsupportedProtocol
+from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.model.task_units import unit_labels
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID, NUMBER, TASK_ID, Work
@@ -117,8 +117,7 @@ def work_before(client: OperatorClient, text: str, named: list[Task], *, live: b
         if not named:
             raise
         return None
-    # An old master reports no task prefix for a number.
-    if found is None or not found.task_prefix:
+    if found is None:
         return None
     if not (running := [each for each in named if not is_terminal(each.state)]):
         is_later = found.is_own and all(e.launched_time < found.submit_time for e in named)
@@ -161,8 +160,6 @@ def _last_task(client: OperatorClient, found: Work, text: str) -> Task:
 def live_task(client: OperatorClient, found: Work, index: int | None) -> Task:
     """Return the live task of a job or submission. `index` is the value of --index."""
     index = found.selection(index)
-    if found.match == "number" and not found.task_prefix:
-        raise UnsupportedProtocol("this master is too old to find a task by number; name the job")
     see = f"see `mesos-py job status {found.number}`"
     if found.job is None or not found.is_active:
         raise Conflict(f"submission {found.number} has ended; {see}")

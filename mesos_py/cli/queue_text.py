@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli.output import Row, printable
-from mesos_py.errors import InvalidValue
 from mesos_py.resources.scalars import MILLI
 from mesos_py.resources.wording import scalars_in_words
 from mesos_py.transport.json_calls import with_all_fields
@@ -22,14 +21,9 @@ if TYPE_CHECKING:
 _MAX_USERS_AHEAD: Final = 5
 
 
-def fetch(client: JsonClient | OperatorClient) -> dict[str, Any] | None:
-    """Return the queue as JSON, or None if the master is too old. Raises MesosPyError."""
-    try:
-        queue = client.queue()
-    except InvalidValue as error:
-        if error.field != "type":
-            raise
-        return None
+def fetch(client: JsonClient | OperatorClient) -> dict[str, Any]:
+    """Return the queue as JSON. Raises MesosPyError."""
+    queue = client.queue()
     return queue if isinstance(queue, dict) else with_all_fields(queue)
 
 

@@ -6,13 +6,12 @@ the work. The functions raise MesosPyError.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound, UnsupportedProtocol
-from mesos_py.model.work_names import NUMBER, RESOLVE_PATH, Work, index_in
+from mesos_py.errors import Conflict, Forbidden
+from mesos_py.model.work_names import RESOLVE_PATH, Work
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -27,39 +26,15 @@ def resolve(send: Request, text: str, *, live: bool = False, kind: str = "any") 
     With `live`, prefer a submission that has not ended. `kind="submission"` ignores other jobs.
     """
     query = {"name": text, "user": own_user(), "prefer": "active" if live else "latest"}
-    try:
-        found = send("GET", RESOLVE_PATH, query | {"kind": kind})["work"]
-    except InvalidValue as error:
-        if error.reason != "this route takes no parameters":
-            raise
-        return _resolve_on_old_master(send, text)
+    found = send("GET", RESOLVE_PATH, query | {"kind": kind})["work"]
     return None if found is None else Work._make(found[key] for key in Work._fields)
-
-
-def _resolve_on_old_master(send: Request, text: str) -> Work | None:
-    """Look up a job's name or a number, which is all that masters before 0.5.0 can resolve."""
-    with contextlib.suppress(NotFound, InvalidValue):
-        # Job names have no colon, and the jobs API would read "NAME:x" as an action.
-        if ":" not in text:
-            job = send("GET", f"/jobs/{text}", {"limit": "0"})
-            number = job.get("submission")
-            return Work("job", text, number, None, job["instances"], job["task_prefix"])
-    if match := NUMBER.fullmatch(text):
-        rows = []
-        with contextlib.suppress(NotFound, InvalidValue):
-            query = {"number": match[1], "records": "false"}
-            rows = send("GET", "/submissions", query)["submissions"]
-        for row in rows:
-            only = index_in(text, row["number"], row["count"], "NAME")
-            return Work("number", None, row["number"], only)
-    return None
 
 
 def resolve_if_available(client: OperatorClient, text: str, *, live: bool) -> Work | None:
     """Resolve `text`, or return None if the master offers the caller no jobs API."""
     try:
         return resolve(partial(request, client), text, live=live)
-    except (Conflict, Forbidden, UnsupportedProtocol):
+    except (Conflict, Forbidden):
         return None
 
 

@@ -11,8 +11,7 @@ from mesos_py.base.ids import check_id
 from mesos_py.config.types import boolean, parse_duration
 from mesos_py.errors import InvalidValue
 
-# A mesos-py extension: the agent's gRPC endpoint. MESOS_AGENT_ENDPOINT names the HTTP API, except
-# on older agents, which put the gRPC endpoint there.
+# A mesos-py extension: the agent's gRPC endpoint. MESOS_AGENT_ENDPOINT names the HTTP API.
 ENDPOINT: Final = "MESOS_PY_EXECUTOR_ENDPOINT"
 _MESOS_ENDPOINT: Final = "MESOS_AGENT_ENDPOINT"
 TOKEN: Final = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN"

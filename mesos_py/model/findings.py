@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, Self
-
-# Masters before 0.5.0 do not mark decisions. This is their wording, with the need's name.
-_OLD_DECISION: Final = r"(?:its next task|the gang) of .*?(?: \(need '(.*?)'\))?: "
+from typing import Self
 
 
 class Decision(str):
@@ -32,7 +28,5 @@ def with_decisions(findings: Iterable[str], needs: Mapping[int, str]) -> Iterato
     for position, finding in enumerate(findings):
         if position in needs:
             yield Decision(finding, needs[position])
-        elif not needs and (old := re.match(_OLD_DECISION, finding)):
-            yield Decision(finding, old[1] or "")
         else:
             yield finding

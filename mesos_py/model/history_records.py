@@ -8,8 +8,7 @@ from typing import Final
 from mesos_py.errors import shortened
 from mesos_py.v1 import types_pb2 as pb
 
-# gRPC metadata that tells the agent that the master itself set `ReadLogRequest.sandbox`. An older
-# master would relay a client's value of that field without checking it.
+# gRPC metadata that tells the agent that the master itself set `ReadLogRequest.sandbox`.
 NAMES_SANDBOX: Final = ("mesos-py-names-sandbox", "1")
 MAX_PAGE: Final = 1000
 MAX_RECORD_BYTES: Final = 4096

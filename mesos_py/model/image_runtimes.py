@@ -48,7 +48,7 @@ def required_runtime(container: ContainerInfo | None) -> Runtime | None:
 
 
 def lacks_runtime(agent: AgentInfo, runtime: Runtime | None) -> bool:
-    """Return whether an agent is known to lack a runtime. Older agents advertise nothing."""
+    """Return whether an agent is known to lack a runtime. Simulated agents advertise nothing."""
     if runtime is None or not agent.HasField("image_runtimes"):
         return False
     names = agent.image_runtimes.names

@@ -7,8 +7,7 @@ from typing import Final
 
 from mesos_py.v1 import types_pb2 as pb
 
-# The environment variable that sets the working directory on runc if the image has no WORKDIR. A
-# Docker parameter would not work here, because older agents reject unknown parameters.
+# The environment variable that sets the working directory on runc if the image has no WORKDIR.
 DEFAULT_WORKDIR: Final = "MESOS_PY_DEFAULT_WORKDIR"
 
 

@@ -50,11 +50,9 @@ REPORTED: Final = TERMINAL.union(_PROGRESS)
 # States that a task record may have. TASK_UNKNOWN occurs only in reconciliation responses.
 STORED: Final = REPORTED | {TASK_UNREACHABLE}
 
-# The message suffix of a reconciliation response that has `not_on_agent`. Masters and schedulers
-# before 0.3.0 lack that field and rely on this text.
+# The message suffix of a reconciliation response that has `not_on_agent`.
 NOT_ON_AGENT: Final = "its agent does not have it"
-# The message suffix of a status or shutdown order that has `machine_down`. Masters, agents and
-# schedulers before 0.5.0 lack that field and rely on this text.
+# The message suffix of a status or shutdown order that has `machine_down`.
 MACHINE_DOWN: Final = "shut down: its machine is down for maintenance"
 
 

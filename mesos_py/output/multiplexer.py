@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.errors import MesosPyError, NotLeader, Unavailable, UnsupportedProtocol
+from mesos_py.errors import MesosPyError, NotLeader, Unavailable
 from mesos_py.model.task_output import MAX_CURSORS, describe_gap, reuse_response_buffers
-from mesos_py.output.copies import Gap, Logs
+from mesos_py.output.copies import Gap
 from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
 
 # Responses that are in flight or not yet written.  This bounds the client's memory.
@@ -33,8 +33,8 @@ ERROR_TIMEOUT_S: Final = 10.0
 _SMALL_BYTES: Final = 64 * 1024
 
 
-class Source(Logs, Protocol):
-    """The master's log API. `read` is the fallback for daemons that predate ReadOutput."""
+class Source(Protocol):
+    """The master's log API."""
 
     async def read_output(self, request: OutputRequest) -> OutputResponse: ...
 
@@ -119,12 +119,6 @@ class Multiplexer:
                 offset, last = chunk.offset + len(data), chunk.last
                 # A chunk keeps its whole response in memory while this log waits.
                 del chunk, data
-            except UnsupportedProtocol:
-                if offset:
-                    raise
-                async for part in self._source.read(framework_id, task_id, path, known=known):
-                    yield part
-                return
             finally:
                 read.consumed.set_result(None)
 
@@ -202,10 +196,7 @@ class Multiplexer:
             if not self._overdue:
                 self._warn(f"cannot read output, retrying: {error}")
             self._overdue.add(agent.agent_id)
-        unsupported = isinstance(error, UnsupportedProtocol)
-        if unsupported or failing_s >= timeout_s:
+        if failing_s >= timeout_s:
             for read in agent.queue:
-                if not read.result.done() and (
-                    unsupported or not self._tasks.is_live(read.task_id)
-                ):
+                if not read.result.done() and not self._tasks.is_live(read.task_id):
                     read.result.set_exception(error)

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import grpc.aio
 
 from mesos_py.base.address import Address, parse_address
-from mesos_py.base.backoff import next_delay_s
 from mesos_py.election import parse_master
-from mesos_py.errors import NotFound, NotLeader, Unauthenticated, Unavailable
+from mesos_py.errors import NotLeader, Unavailable
 from mesos_py.model.task_input import INPUT_WAIT_S
-from mesos_py.model.task_output import describe_gap
-from mesos_py.operator import advance
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
@@ -30,10 +27,8 @@ Q = TypeVar("Q")
 R = TypeVar("R")
 
 ANSWER_S: Final = 5.0
-# How long to retry a log while its agent or the master is unavailable.
+# How long a call may take beyond the time that it asks the agent to wait.
 PATIENCE_S: Final = 30.0
-FIRST_PAUSE_S: Final = 0.05
-MAX_PAUSE_S: Final = 2.0
 
 
 class Relay:
@@ -111,54 +106,6 @@ class Relay:
         if isinstance(error, (Unavailable, NotLeader)):
             self._update_leader(address, error)
         raise error
-
-    async def read(
-        self, framework_id: str, task_id: str, path: str, *, known: bool
-    ) -> AsyncIterator[bytes]:
-        """Yield a log file's content until the task exits, resuming after connection failures.
-
-        `known` means that the file exists, so NotFound is retried: a restarted master cannot find
-        it until the agent re-registers. Otherwise NotFound is raised immediately. Raises
-        Unavailable or NotFound after PATIENCE_S without progress, and NotFound at the end if the
-        log had a gap.
-        """
-        request = agent_pb2.ReadLogRequest(path=path, follow=True)
-        request.framework_id.value = framework_id
-        request.task_id.value = task_id
-        loop = asyncio.get_running_loop()
-        until, pause_s = loop.time() + PATIENCE_S, FIRST_PAUSE_S
-        gap = ""
-        while True:
-            address = await self._detector.leader()
-            tls = self._identity.tls()
-            stream = self._stub(address).ReadLog(request, metadata=self._metadata)
-            try:
-                async for chunk in stream:
-                    known = True
-                    if chunk.offset != request.offset:
-                        gap = gap or describe_gap(request.offset, chunk.offset)
-                    advance(request, chunk)
-                    until, pause_s = loop.time() + PATIENCE_S, FIRST_PAUSE_S
-                    yield chunk.data
-                if gap:
-                    raise NotFound("log", path, gap)
-                return
-            except grpc.aio.AioRpcError as raw:
-                error = rpc.from_rpc_error(raw, address)
-            finally:
-                stream.cancel()
-            if isinstance(error, (Unavailable, NotLeader)):
-                self._update_leader(address, error)
-                known = True
-            elif isinstance(error, Unauthenticated) and tls is not self._identity.tls():
-                # Resume with the renewed certificate.
-                until = loop.time() + PATIENCE_S
-            elif not (known and isinstance(error, NotFound)):
-                raise error
-            if loop.time() + pause_s > until:
-                raise error
-            await asyncio.sleep(pause_s)
-            pause_s = next_delay_s(pause_s, MAX_PAUSE_S)
 
     def _update_leader(self, address: Address, error: Unavailable | NotLeader) -> None:
         if isinstance(error, NotLeader) and error.leader:

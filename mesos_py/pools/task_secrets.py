@@ -9,10 +9,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def is_secure(identity: Identity) -> bool:
-    """Return whether the cluster that `identity` is for uses TLS or logins.
-
-    Only then may tasks have SECRET variables, because older masters reject them.
-    """
+    """Return whether the cluster that `identity` is for uses TLS or logins."""
     return identity.uses_tls or bool(identity.headers())
 
 

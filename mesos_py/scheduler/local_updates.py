@@ -98,7 +98,7 @@ def fatal_error(error: pb.Event.Error) -> Refused:
     if error.HasField("reason"):
         removed = error.reason == pb.Event.Error.FRAMEWORK_REMOVED
     else:
-        # Apache Mesos and masters before 0.3.0 send only a message, without `reason`.
+        # Apache Mesos sends only a message, without `reason`.
         removed = error.message.endswith("Framework has been removed")
     return FrameworkRemoved(error.message) if removed else Refused(error.message)
 

@@ -7,8 +7,6 @@ from typing import Final
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.errors import FrameworkRemoved
 from mesos_py.model.task_states import (
-    MACHINE_DOWN,
-    NOT_ON_AGENT,
     TASK_DROPPED,
     TASK_ERROR,
     TASK_FAILED,
@@ -101,7 +99,7 @@ def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
         # A restart dropped the launch: an agent checkpoints a task before starting it.
         if status.source == TaskStatus.SOURCE_AGENT:
             return status.state != TASK_GONE
-        return status.not_on_agent or status.message.endswith(NOT_ON_AGENT)
+        return status.not_on_agent
     return from_master and status.state != TASK_GONE and status.reason in _AGENT_LEFT
 
 
@@ -110,7 +108,7 @@ def is_maintenance(status: TaskStatus) -> bool:
     if status.state == TASK_FINISHED or not is_terminal(status.state):
         return False
     if status.reason == TaskStatus.REASON_AGENT_REMOVED:
-        return status.machine_down or status.message.endswith(MACHINE_DOWN)
+        return status.machine_down
     return status.reason == TaskStatus.REASON_AGENT_DRAINING
 
 

@@ -273,13 +273,12 @@ class SchedulerSession:
     def _fatal_error_of(self, refusal: pb.Event.Refused) -> MesosPyError | None:
         if not self.linked:
             return local_updates.error_of(refusal)
-        # An older master does not know the call's type, and reports its number.
-        unknown = (refusal.field, refusal.value) == ("type", str(Call.WATCH_CELL))
-        if self._cell.required and (unknown or refusal.call == Call.WATCH_CELL):
+        if self._cell.required and refusal.call == Call.WATCH_CELL:
             if refusal.code == Forbidden.code:
                 return Forbidden(refusal.message)
-            why = "it predates them; upgrade it" if unknown else refusal.message
-            return UnsupportedProtocol(f"the master does not accept transactions: {why}")
+            return UnsupportedProtocol(
+                f"the master does not accept transactions: {refusal.message}"
+            )
         return None
 
     def _receive_standby(self, event: pb.Event) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import IO, Final, TypeAlias
 
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
 from mesos_py.model.task_input import MAX_CHUNK_BYTES, UPLOAD_PREFIX
 from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.operator import OperatorClient
@@ -147,10 +147,7 @@ class Upload:
             self._keeper.join(_RELEASE_S)
 
     def _pack(self, stack: contextlib.ExitStack, report: Progress) -> IO[bytes]:
-        try:
-            limit = self._client.put_upload(PutUploadRequest(user=self._user)).max_bytes
-        except UnsupportedProtocol:
-            raise UnsupportedProtocol("this master is too old for uploads; upgrade it") from None
+        limit = self._client.put_upload(PutUploadRequest(user=self._user)).max_bytes
         self._client.election_timeout_s = 0.0
         entries, size = packing.scan(self._sources, self._exclude, limit, warn=self._note)
         archive = archives.pack(stack, entries, lambda done: report("packing", done, size))

@@ -16,7 +16,6 @@ from frameworks.jobs.cli.connection import connect
 from frameworks.jobs.cli.job_file import defaults
 from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.client import JobClient
-from frameworks.jobs.client.submissions import lacks_submissions
 from frameworks.jobs.core.spec import parse_job
 from frameworks.jobs.protocol import Json
 from mesos_py.base.ids import check_role
@@ -30,7 +29,7 @@ from mesos_py.cli.running.gang_options import topology_of
 from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.config.types import duration_text, resource_size
-from mesos_py.errors import InvalidValue, NotFound, TooLarge, Unavailable
+from mesos_py.errors import InvalidValue, TooLarge, Unavailable
 from mesos_py.model.task_units import is_short
 from mesos_py.resources.gpus import GpuRequest, parse_gpus
 
@@ -42,8 +41,6 @@ PROGRAM: Final = "mesos-py run"
 DELETE_AFTER: Final = "7d"
 _TIMEOUT_S: Final = 10.0
 _MAX_STEM: Final = 80
-# How masters before 0.5.0, which do not send `lacks_cpus`, describe an agent whose CPUs are in use.
-_LACKS_CPUS: Final = re.compile(r"cpus free(?! beyond)")
 
 # The options of `run` that --detach supports. All other options are rejected, including any added
 # to `run` later.
@@ -147,14 +144,11 @@ def queue(
 
 
 def _post(client: JobClient, request: Json, name: str, controls: Json, *, dry_run: bool) -> Json:
-    """Queue the job through /submissions, or as a plain batch job if the master cannot do that."""
+    """Queue the job through /submissions, or as a plain batch job if it is too large for that."""
     job, body, warnings = request["job"], request | {"dry_run": dry_run}, []
     own = {"job": job | {"name": name}, "job_name": job["name"], "after": [], **controls}
     try:
         return dict(client.request("POST", "/submissions", body=body | own))
-    except NotFound as error:
-        if controls or not lacks_submissions(error):
-            raise
     except InvalidValue as error:
         if error.field.partition(".")[0] not in ("timeout", "notify"):
             raise
@@ -174,7 +168,7 @@ def _without_room(plan: Json, limit_s: float | None) -> str:
     master will lend it the CPUs of other tasks.
     """
     reason = plan["unplaced_reason"]
-    if not plan.get("lacks_cpus", _LACKS_CPUS.search(reason)):
+    if not plan["lacks_cpus"]:
         return f"waiting: {reason}"
     if is_short(limit_s):
         return f"no room is free ({reason}), but the job may start now by borrowing CPUs"

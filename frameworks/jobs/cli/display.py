@@ -98,7 +98,7 @@ def _detail(job: Row) -> str:
     if run := job["last_run"]:
         outcome = run_progress(run) if run["state"] == "running" else run["state"]
         parts.append(f"run {run['run']}: {outcome}")
-    if paused := job.get("paused_instances"):
+    if paused := job["paused_instances"]:
         parts.append(f"{counted(paused, 'instance')} lending CPUs")
     if job["next_run_time"] is not None:
         parts.append(f"next at {_moment(job['next_run_time'])}")
@@ -108,7 +108,7 @@ def _detail(job: Row) -> str:
 def _task_state(task: Row) -> str:
     state = "ready" if task["ready"] and not task["run"] else str(task["state"])
     state = "lending" if state == "paused" else state
-    if lent_s := task.get("paused_seconds"):
+    if lent_s := task["paused_seconds"]:
         state += f" (lent CPUs for {format_duration(lent_s)})"
     return f"{state} (canary)" if task["canary"] else state
 
@@ -139,7 +139,7 @@ def _repeat_hint(job: Json) -> str:
 def _image_digests(job: Json) -> list[str]:
     """Describe the image digests of the active runs, or else of the latest run."""
     runs = [run for run in job["runs"] if run["state"] == "running"] or job["runs"][:1]
-    return [f"{run['image_digest']} (run {run['run']})" for run in runs if run.get("image_digest")]
+    return [f"{run['image_digest']} (run {run['run']})" for run in runs if run["image_digest"]]
 
 
 def _changed_fields(version: Row) -> str:
@@ -253,7 +253,7 @@ def _orphan_remedy(orphans: Sequence[Row]) -> str:
 def show_jobs(reply: Json) -> None:
     """Print the list of jobs, and warn about tasks that belong to no job."""
     if reply["jobs"]:
-        number = [_NUMBER] if any(job.get("submission") for job in reply["jobs"]) else []
+        number = [_NUMBER] if any(job["submission"] for job in reply["jobs"]) else []
         owner = [column("owner")] if len({job["owner"] for job in reply["jobs"]}) > 1 else []
         table(reply["jobs"], (_JOBS[0], *number, *owner, *_JOBS[1:]))
     else:
@@ -274,21 +274,20 @@ def show_jobs(reply: Json) -> None:
 def show_job(job: Json) -> None:
     """Print a job's state, why its instances wait, and its tasks."""
     is_batch, stable = job["type"] == "batch", job["stable_version"]
-    # The job scheduler of release 0.3.0 does not report `paused_instances`.
-    paused = f" ({job['paused_instances']} lending CPUs)" if job.get("paused_instances") else ""
+    paused = f" ({job['paused_instances']} lending CPUs)" if job["paused_instances"] else ""
     counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [
         ("Job", f"{job['name']} ({job['type']})"),
-        ("Number", job.get("submission")),
+        ("Number", job["submission"]),
         ("State", job["state"]),
         ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
         ("Owner", job["owner"]),
         ("Runs as", f"user {job['user']}, role {job['role']}"),
         ("Framework", ", ".join(job["framework_ids"])),
-        ("Priority", job.get("priority")),
+        ("Priority", job["priority"]),
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
         ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
-        *(("Address", f"{text} ({name})") for name, text in job.get("addresses", {}).items()),
+        *(("Address", f"{text} ({name})") for name, text in job["addresses"].items()),
         ("Update", job["update"] and describe_update(job)),
         *(("Image", text) for text in _image_digests(job)),
         ("Schedule", job["schedule"]),
@@ -306,7 +305,7 @@ def show_job(job: Json) -> None:
         echo(f"{'':<11}`mesos-py explain {job['name']}` shows who is ahead")
     runs = [r for i, r in enumerate(job["runs"]) if i < _RECENT_RUNS or r["state"] == "running"]
     section("Runs", runs, _RUNS)
-    first, gpus = (_RUN,) if is_batch else (), count_gpus(job.get("resources", {}))
+    first, gpus = (_RUN,) if is_batch else (), count_gpus(job["resources"])
     section("Tasks", job["tasks"], (*first, *with_gpus(_TASKS, gpus)))
     section("Recently ended", job["ended"], (*first, *with_gpus(_ENDED, gpus)))
 

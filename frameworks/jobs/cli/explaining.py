@@ -29,8 +29,7 @@ class Explainer:
 
     def explained(self, job: Json) -> Json:
         """Return a job's status, with the master's reasons appended to its `waits` list."""
-        # The job scheduler of release 0.3.0 does not report `blocked`.
-        if not job.get("blocked"):
+        if not job["blocked"]:
             return job
         if time.monotonic() - self._asked_s >= _ASK_AGAIN_S:
             self._asked_s, self._reasons = time.monotonic(), self._ask(job)

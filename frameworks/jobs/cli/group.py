@@ -107,8 +107,7 @@ def apply(
     requests = job_file.read_requests(file)
     for body, _, _ in requests:
         body["owner"] = owner
-        if keep_instances:  # Older masters refuse the key.
-            body["keep_instances"] = True
+        body["keep_instances"] = keep_instances
         if unread := job_file.unread_sources(body):
             name = body["job"]["name"] + (f"@{owner}" if owner else "")
             job_file.check_sources(unread, _stored_job(session, name))

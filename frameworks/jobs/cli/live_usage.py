@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def add_to_job(client: JobClient, job: Json) -> None:
     """Add the usage to each live task in a job's status."""
-    if count_gpus(job.get("resources", {})):
+    if count_gpus(job["resources"]):
         with contextlib.suppress(MesosPyError):
             tasks = job["tasks"]
             for n, usage in client._measure({n: [each] for n, each in enumerate(tasks)}).items():

@@ -113,7 +113,7 @@ def status_of(client: SubmissionCalls, submission: Submission) -> Json:
     with contextlib.suppress(NotFound):
         job = client.request("GET", job_path(submission.job), {"limit": str(MAX_TASKS)})
         # Another job may have taken the name.
-        if job.get("submission") == submission.number:
+        if job["submission"] == submission.number:
             return dict(job)
     records = client.submission(submission.number).records
     if not (task_ids := [each.task_id for each in records if each.task_id]):
@@ -129,6 +129,8 @@ def status_of(client: SubmissionCalls, submission: Submission) -> Json:
         "name": submission.job,
         "type": "batch",
         "state": "deleted",
+        "blocked": False,
+        "failed_dependency": None,
         "task_prefix": task_ids[0].rsplit(".", 3)[0] + ".",
         "runs": [run],
         **{key: [] for key in ("tasks", "ended", "waits", "framework_ids")},

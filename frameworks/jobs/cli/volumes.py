@@ -22,7 +22,7 @@ _COLUMNS: Final = (
 def show_list(reply: Json) -> None:
     """Print the recorded volumes."""
     if reply["volumes"]:
-        has_named = any(each.get("named_volumes") for each in reply["volumes"])
+        has_named = any(each["named_volumes"] for each in reply["volumes"])
         named = Column("NAMED-VOLUMES", lambda row: ",".join(row["named_volumes"]))
         output.show_table(reply["volumes"], [*_COLUMNS, *[named] * has_named])
     else:

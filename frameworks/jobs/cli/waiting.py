@@ -77,7 +77,7 @@ def _run_ended(number: int | None, job: Json) -> Progress:
     run = next((each for each in job["runs"] if each["run"] == number), None)
     if run is None:
         return Progress(f"the result of run {number} is no longer stored", Exit.NEGATIVE)
-    if run["state"] == "running" and (failure := job.get("failed_dependency")):
+    if run["state"] == "running" and (failure := job["failed_dependency"]):
         return Progress(f"run {number} keeps waiting: {failure}", Exit.NEGATIVE)
     if run["state"] == "running":
         return Progress(f"run {number}: {display.run_progress(run)}, {job['running']} running")
@@ -96,12 +96,11 @@ def _deployed(version: int, job: Json) -> Progress:
         return Progress(text, Exit.NEGATIVE)
     if update["state"] in _FAILED_UPDATES:
         return Progress(display.describe_update(job), Exit.NEGATIVE)
-    if failure := job.get("failed_dependency"):
+    if failure := job["failed_dependency"]:
         return Progress(f"version {version} keeps waiting: {failure}", Exit.NEGATIVE)
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
-    # The job scheduler of release 0.3.0 does not report `outdated`.
-    if job["state"] == "running" and (outdated := update.get("outdated")):
+    if job["state"] == "running" and (outdated := update["outdated"]):
         text = (
             f"version {job['version']} is running, except for "
             f"{display.counted(outdated, 'instance')} of an earlier version, "

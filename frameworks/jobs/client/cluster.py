@@ -7,10 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from frameworks.jobs.client.connection import Connection
-from frameworks.jobs.client.submissions import lacks_submissions
 from frameworks.jobs.protocol import Json
 from mesos_py.election.leader_client import MAX_FILTER_IDS
-from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.errors import InvalidValue
 from mesos_py.model.job_calls import JOB_LABEL
 
 
@@ -152,12 +151,7 @@ class ClusterCalls(Connection):
     def time_limits(self, role: str | None = None) -> TimeLimits:
         """Return the own or inherited time limits of a role, by default of the caller's role."""
         query = {"role": role or self.identity.defaults.role or "*"}
-        try:
-            return TimeLimits(**self.request("GET", "/submissions/limits", query))
-        except (NotFound, InvalidValue) as error:
-            if not lacks_submissions(error):
-                raise
-        return TimeLimits()  # Roles have no time limits in release 0.4.0.
+        return TimeLimits(**self.request("GET", "/submissions/limits", query))
 
     def reservations(self) -> list[Reservation]:
         """Return the advance reservations that the caller may see, ordered by start."""
@@ -176,10 +170,7 @@ class ClusterCalls(Connection):
 
     def expected_starts(self) -> dict[int, float]:
         """Return the start times that `mesos-py queue` expects, by submission number."""
-        try:
-            entries = self._repeat(self._calls.queue)["entries"]
-        except InvalidValue:
-            return {}  # Release 0.4.0 has no estimates.
+        entries = self._repeat(self._calls.queue)["entries"]
         return {e["number"]: e["start_time"] for e in entries if e["number"] and e["start_time"]}
 
     def _system_resources(self, agent_ids: list[str]) -> defaultdict[str, list[Json]]:
@@ -188,12 +179,8 @@ class ClusterCalls(Connection):
         If `agent_ids` is empty, all agents are included.
         """
         held: defaultdict[str, list[Json]] = defaultdict(list)
-        try:
-            jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
-        except InvalidValue:
-            # A master of release 0.3.0 rejects the `type` filter.
-            jobs = self.request("GET", "/jobs")["jobs"]
-        if names := {job["name"] for job in jobs if job["type"] == "system"}:
+        jobs = self.request("GET", "/jobs", {"type": "system"})["jobs"]
+        if names := {job["name"] for job in jobs}:
             wanted = {"agent_ids": agent_ids, "max_completed": 0}
             for task in self._query("GET_TASKS", "tasks", get_tasks=wanted):
                 labels = task.get("labels", {}).get("labels", ())

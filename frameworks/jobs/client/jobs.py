@@ -48,8 +48,7 @@ class JobCalls(DefinitionCalls):
         from frameworks.jobs.cli import job_file
 
         request = request_of(job, secret_env, secret_files, is_submission=False)
-        if keep_instances:  # Older masters refuse the key.
-            request.body["keep_instances"] = True
+        request.body["keep_instances"] = keep_instances
         if unread := job_file.unread_sources(request.body):
             try:
                 stored = self.export(request.body["job"]["name"] + (f"@{owner}" if owner else ""))
@@ -186,7 +185,6 @@ class JobCalls(DefinitionCalls):
         return _change_of(self._post(job_path(name, action), **body), action)
 
     def _post(self, path: str, **body: object) -> Json:
-        # Omit unset options, because an older master rejects unknown keys even if they are null.
         given = {key: value for key, value in body.items() if value is not None}
         return dict(self.request("POST", path, body=given))
 

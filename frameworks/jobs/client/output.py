@@ -29,7 +29,7 @@ class OutputCalls(SubmissionCalls):
     def usage(self, number: int) -> dict[int, Usage]:
         """Measure the running indices of a submission, and return their usage by index.
 
-        An index is left out if an agent of its tasks does not answer or is older than 0.5.0.
+        An index is left out if an agent of its tasks does not answer.
         """
         from frameworks.jobs.cli import log_tasks
 

@@ -65,7 +65,7 @@ class Record:
     end_time: float | None = None
     restarts: int = 0
     message: str = ""
-    # Whether a stopping index was cancelled. None in other states, and from release 0.4.0.
+    # Whether a stopping index was cancelled. None in other states.
     cancelling: bool | None = None
     # The time limit of a running index, if the limit has been extended.
     timeout: float | None = None

@@ -25,7 +25,6 @@ from mesos_py.errors import (
     NotFound,
     TooLarge,
     Unavailable,
-    UnsupportedProtocol,
 )
 from mesos_py.model.job_calls import AFTER, LONG_POLL_S, MAX_BATCH, error_of
 
@@ -93,10 +92,8 @@ class SubmissionCalls(DefinitionCalls):
             body["job"]["notify"] = (own if isinstance(own, dict) else {}) | keys or True
         body["after"] = [asdict(_dependency(each)) for each in after]
         body |= {"details": dict(details or {}), "credential": credential}
-        # Omit the defaults, because a master of release 0.4.0 refuses these fields.
-        controls = {"hold": hold, "start_at": start_at, "front": front, "nice": nice}
-        controls |= {"name_limit": name_limit, "name_limit_from": name_limit_from}
-        body |= {key: value for key, value in controls.items() if value}
+        body |= {"hold": hold, "start_at": start_at, "front": front, "nice": nice}
+        body |= {"name_limit": name_limit, "name_limit_from": name_limit_from}
         if request_id is not None:
             body["request_id"] = request_id
 
@@ -352,8 +349,7 @@ class SubmissionCalls(DefinitionCalls):
     ) -> int:
         """Set the failure message of running indices. Return the number of indices affected.
 
-        If an index then fails by exiting, its record gets `cause` instead of "exit". A master of
-        release 0.4.0 refuses `cause` with InvalidValue.
+        If an index then fails by exiting, its record gets `cause` instead of "exit".
         """
         return self._act(number, "note", indices, message=message, cause=cause)
 
@@ -378,9 +374,8 @@ class SubmissionCalls(DefinitionCalls):
         }
         listed = [number for number, text in texts.items() if text != ()]
         found: dict[int, int | MesosPyError] = {}
-        # A master of release 0.4.0 lacks the route for several submissions, and a job's
-        # credential may not use that route.
-        with contextlib.suppress(UnsupportedProtocol, TooLarge, Forbidden):
+        # A job's credential may not use the route for several submissions.
+        with contextlib.suppress(TooLarge, Forbidden):
             for start in range(0, len(listed) if len(listed) > 1 else 0, MAX_BATCH):
                 numbers = listed[start : start + MAX_BATCH]
                 entries = [{"number": each, "indices": texts[each]} for each in numbers]
@@ -398,31 +393,12 @@ class SubmissionCalls(DefinitionCalls):
     def _call(
         self, method: str, path: str, query: Mapping[str, str] | None = None, body: object = None
     ) -> Json:
-        try:
-            return dict(self.request(method, f"/submissions{path}", query, body))
-        except (NotFound, InvalidValue) as error:
-            if lacks_submissions(error):
-                text = "this master is too old for submissions; upgrade it to 0.4.0 or later"
-                if path.endswith((":hold", ":release", ":defer", ":front", ":update")):
-                    text = "this master is too old for queue controls; upgrade it to 0.5.0 or later"
-                raise UnsupportedProtocol(text) from None
-            raise
-
-
-def lacks_submissions(error: Exception) -> bool:
-    """Return whether an error shows that the master is release 0.3.0, without submissions."""
-    if isinstance(error, NotFound):
-        return error.kind == "route"
-    # Release 0.3.0 validates the query before the path, so it may reject the parameters of an
-    # unknown route instead of returning NotFound.
-    return isinstance(error, InvalidValue) and "takes no parameters" in error.reason
+        return dict(self.request(method, f"/submissions{path}", query, body))
 
 
 def _warnings(reply: Json) -> list[str]:
     texts: list[str] = reply["warnings"]
-    if (known := reply.get("warning_fields")) is None:
-        # A master of release 0.4.0 sends only the text.
-        known = {warning: "kill_grace" for warning in texts if warning.startswith("kill_grace")}
+    known = reply.get("warning_fields", {})
     return [FieldWarning(text, known[text]) if text in known else text for text in texts]
 
 

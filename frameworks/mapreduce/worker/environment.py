@@ -99,7 +99,7 @@ def program_environment(
                 shown[_NOT_IN_NAME.sub("_", known)] = text
                 budget -= size
     found = {**_without_own_path(given), **shown, "TMPDIR": tmp, "PWD": cwd}
-    # Job files without this property predate the validation of task variables.
+    # The task variables of a stored job without this property were never validated.
     if conf.RECORDS.name in properties:
         kind = "map" if properties.get("mapreduce.task.ismap") == "true" else "reduce"
         for name, text in conf.task_variables(properties, kind).items():

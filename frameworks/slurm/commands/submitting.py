@@ -95,14 +95,7 @@ class Draft:
     def submit(self) -> Receipt:
         """Queue the job."""
         if "array" not in self._options or self.allocation.nodes == 1:
-            try:
-                return self._submit({}, {})
-            except InvalidValue as error:
-                # A master of release 0.4.0 does not know this field.
-                if "interactive" not in (error.field, error.value) or self._command == "sbatch":
-                    raise
-                del self._job["interactive"]
-                return self._submit({}, {})
+            return self._submit({}, {})
         # A submission is an array or a gang, so each element becomes a submission that names the
         # first one.
         (ids, limit), receipts = batch.array(self._options), []

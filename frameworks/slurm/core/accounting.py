@@ -142,7 +142,7 @@ def lines(listing: Listing, ids: list[JobId] | None, options: Options) -> tables
     for job in found:
         # Slurm's sacct never reports COMPLETING, so clients would not recognize that state.
         if job.state == "COMPLETING":
-            job.state = "CANCELLED" if jobs.is_cancelling(job.record) else "RUNNING"
+            job.state = "CANCELLED" if job.record.cancelling else "RUNNING"
     found = matching(found, options)
     # Merge the pending elements of an array into one line by default. Keep separate lines if the
     # JobIDRaw column is requested, because that column cannot show a range.

@@ -14,7 +14,6 @@ JOB_DIRECTORY, IN_STEP = "MESOS_PY_SLURM_JOB", "MESOS_PY_SLURM_STEP"
 # The value of IN_STEP for an MPI launcher that srun has started on behalf of a step.
 FOR_MPI = "mpi"
 # The host of each rank, in the step for which srun has created the job. `for_step` removes it.
-RANK_HOSTS, MAX_PEERS = "MESOS_PY_SLURM_RANK_HOSTS", 256
 # With these variables, MPI_Init of MPICH and Open MPI fails instead of forming a world of one rank.
 # An MPI launcher replaces them for its ranks.
 MPI_BLOCKERS = {"PMI_PORT": "none", "PMI_ID": "0", "PMIX_NAMESPACE": "none"}
@@ -168,17 +167,6 @@ def for_step(
     """
     found = {k: v for k, v in given.items() if k not in ("SLURM_STEP_GPUS", "SLURM_GPUS_ON_NODE")}
     found |= of_gpus(task, positions, of_step)
-    if peers := found.pop(RANK_HOSTS, ""):
-        # In release 0.4.0, these tasks were instances of `mesos-py run`, with these variables.
-        found |= {
-            "MESOS_PY_INSTANCE": given["SLURM_PROCID"],
-            "MESOS_PY_INSTANCES": given["SLURM_NTASKS"],
-            "MESOS_PY_LOCAL_RANK": given["SLURM_LOCALID"],
-            "MESOS_PY_LOCAL_SIZE": str(given["SLURM_GTIDS"].count(",") + 1),
-            "MESOS_PY_HOST": given["SLURMD_NODENAME"],
-            "MESOS_PY_LEADER_HOST": peers.partition(",")[0],
-            "MESOS_PY_PEERS": peers if int(given["SLURM_NTASKS"]) <= MAX_PEERS else "",
-        }
     if positions is None and task.get("CUDA_VISIBLE_DEVICES"):
         del found["CUDA_VISIBLE_DEVICES"]
     return found | ({"SLURM_GPUS_ON_NODE": str(len(of_step))} if of_step else {})

@@ -71,24 +71,6 @@ _END_REASONS = {
 }
 
 
-def _cause_of(record: Record) -> str:
-    if record.cause == "exit":
-        # If the launcher or the master was of release 0.4.0, only the text has the cause.
-        if record.message.startswith("Out of memory"):
-            return "memory"
-        if record.message.startswith("cannot"):
-            return "error"
-    return record.cause or ""
-
-
-def is_cancelling(record: Record) -> bool:
-    """Return whether a stopping job will end as CANCELLED."""
-    if record.cancelling is None:
-        # A master of release 0.4.0 sends only the text.
-        return record.message.startswith("cancelled")
-    return record.cancelling
-
-
 class Job:
     """One line of a listing: a job, an array element, or the pending elements of an array.
 
@@ -101,7 +83,7 @@ class Job:
 
     def __init__(self, of: Submission, record: Record, tasks: list[int], now_s: float) -> None:
         self.submission, self.record, self.tasks, self.now_s = of, record, tasks, now_s
-        self.state = _STATES.get(record.state) or _FAILURES.get(_cause_of(record), "FAILED")
+        self.state = _STATES.get(record.state) or _FAILURES.get(record.cause or "", "FAILED")
         self.is_folded, self.step = False, ""
 
     def detail(self, name: str, missing: str = "") -> str:
@@ -180,7 +162,7 @@ class Job:
     @property
     def reason(self) -> str:
         """Slurm's reason code for why the job is pending or has ended."""
-        cause = _cause_of(self.record)
+        cause = self.record.cause or ""
         if self.state == "PENDING":
             if cause == "dependency" and self.detail("array-job") and not self.submission.after:
                 cause = "limit"

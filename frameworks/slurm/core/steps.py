@@ -175,9 +175,6 @@ class Step:
         if "preserve-env" in self._options:
             del found["NTASKS"], found["NPROCS"], found["NNODES"]
         own = {"SLURMD_NODENAME": self._hosts[task.node], environment.IN_STEP: str(number)}
-        if "owns-job" in self._options:
-            peers = (self._hosts[each.node] for each in tasks[: environment.MAX_PEERS])
-            own[environment.RANK_HOSTS] = ",".join(peers)
         return environment.prefixed(found) | own
 
 

@@ -201,15 +201,11 @@ def _report(task: Variables, error: SlurmError) -> None:
     sys.stderr.write(f"{error}\n")
     site.main()
     from frameworks.jobs.client import JobClient
-    from mesos_py.errors import InvalidValue
 
     index = 0 if "MESOS_PY_LEADER_HOST" in task else int(task["MESOS_PY_INSTANCE"])
     note = int(task["MESOS_PY_SUBMISSION"]), str(error).encode(errors="replace").decode(), [index]
     with JobClient.for_own_submission() as client:
-        try:
-            client.note(*note, cause="memory" if isinstance(error, OutOfMemory) else "error")
-        except InvalidValue:
-            client.note(*note)  # A master of release 0.4.0 takes no cause.
+        client.note(*note, cause="memory" if isinstance(error, OutOfMemory) else "error")
 
 
 def main() -> None:

@@ -16,8 +16,7 @@ from mesos_py.resources.scalars import NAME
 from mesos_py.v1.types_pb2 import ContainerInfo
 
 _DOCKER: Final = "spark.mesos.executor.docker."
-# The image has its own property instead of spark.mesos.executor.docker.image. mesos-py has ignored
-# that property since 0.2.0, so programs that set it may rely on running without an image.
+# The image has its own property. spark.mesos.executor.docker.image only causes a warning.
 IMAGE: Final = Property("spark.mesos_py.image", types.text, "", "Image of the workers")
 VOLUMES: Final = Property(f"{_DOCKER}volumes", types.text, "", "Mounts in the image")
 PARAMETERS: Final = Property(f"{_DOCKER}parameters", types.text, "", "Options of docker run")

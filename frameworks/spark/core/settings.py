@@ -233,9 +233,7 @@ def shared_conf(base: Mapping[str, str], own: Mapping[str, str], *, python: bool
 
     Raises InvalidValue if the application requests more resources than the workers have.
     """
-    # A cluster started by release 0.2.0 does not record which properties it added, so infer them.
-    usual = [name for name, value in _ELASTIC.items() if base.get(name) == value]
-    added = base[_ADDED].split(",") if _ADDED in base else usual
+    added = base[_ADDED].split(",")
     conf = {name: value for name, value in base.items() if name not in added}
     conf |= {name: value for name, value in own.items() if name not in daemon_changes(base, own)}
     if INSTANCES.name in own and MAX_CORES.name not in own and _executor_limit(conf):

@@ -327,7 +327,7 @@ class _DetachedDaemon:
         return self._argv[0]
 
     def hide_log(self) -> None:
-        """Make the log private, because older mesos-py releases created it world-readable."""
+        """Make the log private, in case it already exists with wider permissions."""
         with contextlib.suppress(OSError):
             self._log_path.chmod(0o600)
 

@@ -75,7 +75,7 @@ async def _choose_front(master: str, flags: FarmFlags) -> Front:
         return public
     private = replace(public, bind=LOOPBACK)
     # Keep the bind address of a running HAProxy. That process must be adopted even if the master is
-    # down, or if an older mesos-py release started it.
+    # down.
     for front in (public, private):
         if await Haproxy(flags.state_dir, front).is_running():
             return front

@@ -61,7 +61,7 @@ class Haproxy:
                     f"first (webfarm down) or use options that match {config}"
                 )
             self._watch(pid)
-            # Make the log private, because older mesos-py releases created it world-readable.
+            # The log of an adopted process may have wider permissions.
             with contextlib.suppress(OSError):
                 (self._directory / LOG_FILE).chmod(0o600)
             return True

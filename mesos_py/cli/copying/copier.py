@@ -16,7 +16,7 @@ from mesos_py.base.signals import ENDING
 from mesos_py.cli.copying.extractor import Extractor
 from mesos_py.cli.copying.operands import Source, target_of
 from mesos_py.cli.output import printable
-from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unavailable
+from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unavailable
 from mesos_py.model.output_paths import NOT_WRITTEN, Selection
 from mesos_py.model.sandbox_archive import OUTPUTS, PREFIX, Kind, Record, decode
 from mesos_py.model.task_output import FILES, reuse_response_buffers
@@ -137,17 +137,8 @@ class Copier:
     def _records(self, origin: Origin, source: Source) -> Generator[Record]:
         reuse_response_buffers()
         path = OUTPUTS if source.is_outputs else PREFIX + source.path
-        try:
-            for part in self._client.read_log(*origin[:2], path, resume=False):
-                yield from decode(part.data)
-        except InvalidValue as error:
-            if source.is_outputs:
-                raise Refused("the task's agent is too old for outputs; use TASK:PATH") from None
-            if PREFIX not in error.message:
-                raise
-            raise Refused(
-                "the task's agent is too old for cp; upgrade it, or use `mesos-py logs --file PATH`"
-            ) from None
+        for part in self._client.read_log(*origin[:2], path, resume=False):
+            yield from decode(part.data)
 
 
 def selected(

@@ -86,17 +86,14 @@ class StdinForwarder:
         try:
             await self._copy(buffer, request)
         except Exception as error:
-            is_old = isinstance(error, UnsupportedProtocol)
-            why = "its agent or the master is too old" if is_old else error
             self.incomplete = True
-            self._fail(request.task_id, str(why))
+            self._fail(request.task_id, str(error))
         finally:
             buffer.leave(request.task_id)
 
     async def _copy(self, buffer: StdinBuffer, request: InputRequest) -> None:
         buffer.join(request.task_id)
-        # The first RPC carries no data. It detects an agent of an older release, which would give
-        # the task an empty stdin.
+        # The first RPC carries no data. Its reply says how much the task has already received.
         most = min(MAX_CHUNK_BYTES, _IN_FLIGHT_BYTES // len(self._job.instances))
         while (response := await self._send(request)) is not None and not response.closed:
             # Base the chunk size on how much the task last accepted, because bytes that it does not

@@ -47,7 +47,7 @@ def why_skipped(name: str) -> str | None:
     if sequence_of(name) is not None:
         return None
     if name.startswith(_BINARY_PREFIX):
-        return "uses the unsupported binary MasterInfo format of old masters"
+        return "uses the unsupported binary MasterInfo format of old Apache Mesos masters"
     return "does not have a candidate node name"
 
 

@@ -73,6 +73,7 @@ def pages(cluster, framework):
     """Map a route of each page to texts that it shows."""
     return {
         "": ["north", f"shop {MARKUP}", "Queue"],
+        "overview?range=1h": ["Overview"],
         "submissions": ["No submissions"],
         "overview": ["Failed tasks0", "Unhealthy agents0"],
         "reservations": ["No reservations"],

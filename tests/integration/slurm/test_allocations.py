@@ -98,11 +98,6 @@ def test_short_srun_reports_the_memory_of_its_task(shell):
     assert int(peak) > 100 << 20
 
 
-def test_tasks_of_srun_keep_the_variables_of_mesos_py_run(shell):
-    show = "echo $MESOS_PY_INSTANCE/$MESOS_PY_INSTANCES $MESOS_PY_LOCAL_RANK"
-    assert shell(f"srun -N2 -n3 sh -c '{show}' | sort") == ["0/3 0", "1/3 1", "2/3 0"]
-
-
 def test_task_that_does_not_read_lets_the_others_read_all_input(shell):
     script = "[ $SLURM_PROCID = 1 ] || { wc -c; touch end; }; until [ -e end ]; do sleep 0.05; done"
     assert shell("head -c 3000000 /dev/zero | srun -n2 bash job.sh", script) == ["3000000"]

@@ -14,7 +14,7 @@ from frameworks.jobs.client import JobClient, Record
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.cli.options import open_master
 from mesos_py.cli.output import printable
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Refused
+from mesos_py.errors import Conflict, MesosPyError
 
 PROGRAM: Final = "mesos-py shell"
 _TIMEOUT_S: Final = 10.0
@@ -44,12 +44,7 @@ def open_shell(master: str | None, work: str | None, options: dict[str, Any]) ->
 
 
 def _create(master: str | None, client: JobClient, options: dict[str, Any]) -> int:
-    try:
-        _, reply, notes = detach.queue(master, options, _FIELDS, PROGRAM)
-    except InvalidValue as error:
-        if any(each in ("terminal", "interactive") for each in (error.field, error.value)):
-            raise Refused("the master is too old for shells; use `mesos-py run -it`") from None
-        raise
+    _, reply, notes = detach.queue(master, options, _FIELDS, PROGRAM)
     for text in reply["warnings"]:
         _say(f"warning: {text}")
     for text in notes if options["detach"] else ():

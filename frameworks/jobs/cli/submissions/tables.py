@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -16,7 +15,7 @@ from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli.output import Column, Row, amount
-from mesos_py.errors import UnsupportedProtocol, shortened
+from mesos_py.errors import shortened
 from mesos_py.resources.gpus import count_gpus
 
 if TYPE_CHECKING:
@@ -116,8 +115,7 @@ def mention_queue(client: JobClient, jobs: Json) -> None:
     if "storage" not in jobs or "warning" in jobs:
         return
     listed = {job["name"] for job in jobs["jobs"]}
-    with contextlib.suppress(UnsupportedProtocol):
-        active = client.submissions(active=True, records=False).submissions
-        if count := sum(each.job not in listed for each in active):
-            what = display.counted(count, "queued submission")
-            display.say(f"not listed: {what}; see `mesos-py job submissions --active`")
+    active = client.submissions(active=True, records=False).submissions
+    if count := sum(each.job not in listed for each in active):
+        what = display.counted(count, "queued submission")
+        display.say(f"not listed: {what}; see `mesos-py job submissions --active`")

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 from frameworks.jobs.protocol import job_path
 from mesos_py.cli import work
-from mesos_py.errors import InvalidValue, NotFound, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.model.work_names import NUMBER, Work, index_in
 
 if TYPE_CHECKING:
@@ -61,10 +60,7 @@ def find(
         return Target(submission, index_in(text, submission.number, submission.count, field))
     found = work.resolve(client.request, text, live=live, kind="submission")
     if found is None or found.number is None:
-        # A master before 0.5.0 does not resolve the name of a deleted job.
-        if not (former := client.submissions(job=text, records=False).submissions):
-            raise NotFound("submission", text, _why_missing(client, text))
-        return Target(former[-1], None)
+        raise NotFound("submission", text, _why_missing(client, text))
     if changes:
         work.require_certain(found, text)
     return target_of(client, found)
@@ -95,8 +91,7 @@ def resolve(client: JobClient, text: str, *, live: bool = False, changes: bool =
     if (found := work.resolve(client.request, text, live=live)) is None:
         if NUMBER.fullmatch(text):
             # Let the submissions API raise the error: it is Unavailable if the registry is lost.
-            with contextlib.suppress(UnsupportedProtocol):
-                find(client, text)
+            find(client, text)
         job_path(text)  # Validates the name.
         return Work("job", text)
     if changes:

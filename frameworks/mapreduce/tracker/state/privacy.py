@@ -18,7 +18,7 @@ _TRACKER_ONLY: Final = ("journal", "history", "trackers")
 def protect_state(root: Path, worker_user: str) -> None:
     """Create the state's subdirectories, and restrict access to them.
 
-    Directories that earlier releases created are restricted too.
+    Directories that already exist are restricted too.
     """
     for name in _TRACKER_ONLY:
         (root / name).mkdir(parents=True, exist_ok=True)

@@ -17,7 +17,7 @@ from mesos_py.cli.options import DURATION, with_json_client
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.queue_text import local_time, resources
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, Unavailable, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.security.logins.names import PREFIX
 
 if TYPE_CHECKING:
@@ -81,8 +81,7 @@ def command(
         raise InvalidValue("--interval", interval_s, "requires --watch, and must be at least 1s")
 
     def show() -> int:
-        if (queue := queue_text.fetch(client)) is None:
-            raise UnsupportedProtocol("this master cannot list its queue; upgrade it to 0.5.0")
+        queue = queue_text.fetch(client)
         if user is not None:
             names = user, PREFIX + user
             queue["entries"] = [each for each in queue["entries"] if each["user"] in names]

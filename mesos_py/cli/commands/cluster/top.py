@@ -175,7 +175,7 @@ class Looks:
         entries, tasks = [], []
         # The right to see usage does not include the right to list work.
         with contextlib.suppress(Refused):
-            entries = (queue_text.fetch(self._client) or {}).get("entries", [])
+            entries = queue_text.fetch(self._client)["entries"]
             if any(each["number"] for each in entries):
                 tasks = self._client.tasks(self._framework_id, max_completed=0)
         users = {each["framework_id"]: each["user"] for each in entries}

@@ -30,6 +30,7 @@ from mesos_py.cli.commands.doctor.verdicts import (
     read,
     skipped,
 )
+from mesos_py.version import OLDEST_PEER, is_too_old
 
 SKEW_WARNING_S: Final = 2
 SKEW_PROBLEM_S: Final = 15
@@ -46,12 +47,6 @@ _SEE_LOG: Final = "See the agent's log."
 _EXPIRED: Final = Verdict(
     PROBLEM, "serves an expired certificate", "Follow the fix of the `certificate` check."
 )
-_OLD_WARDEN: Final = Verdict(
-    WARNING,
-    "still runs tasks through an older release, which kills tmux and other background programs "
-    "when an `exec` or SSH session ends",
-    "Run `mesos-py deactivate HOST`. Once it has no tasks, restart its agent and reactivate it.",
-)
 _HEALTH_FIXES: Final = {
     "work_dir": "Make the work directory writable, and look for disk errors in the kernel log.",
     "disk_space": _FREE_DISK,
@@ -62,7 +57,6 @@ _HEALTH_FIXES: Final = {
     "script": "Correct what the agent's --health-script reports.",
 }
 _SHARING_FLAGS: Final = ("allocator", "revocation", "weights", "usage_half_life")
-_WITHOUT_HEALTH: Final = frozenset({"0.1.0", "0.2.0"})
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
     *("policy", "cgroups", "disk", "descriptors", "tenants"),
@@ -147,6 +141,8 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
         yield "reachability", Verdict(PROBLEM, error, fix)
     else:
         yield "reachability", Verdict(OK, "leader" if master.leading else "standby")
+    if master is leader and is_too_old(master.version):
+        yield "version", _version(master.version, leader.version)
     if master is not leader:
         yield "clock", _clock(probe.clock, leader.probe.clock)
         yield "version", _version(master.version, leader.version)
@@ -181,9 +177,7 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
         for each in record.problems:
             fix = _HEALTH_FIXES.get(each.check, _SEE_LOG)
             yield "health", Verdict(PROBLEM, f"{each.check}: {each.message}", fix)
-        if _WITHOUT_HEALTH & {record.version, leader.version}:
-            yield "health", Verdict(SKIPPED, "its release or the leader's has no health checks")
-        elif not record.problems:
+        if not record.problems:
             yield "health", Verdict(OK, "reports no failing check")
         for device in record.devices:
             if device.problem:
@@ -196,10 +190,6 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
     yield "version", _version(record.version, leader.version)
-    # An agent that has terminals lacks kill_mode only while it keeps an older release's warden.
-    features = record.agent_info.task_features
-    if "terminal" in features and "kill_mode" not in features:
-        yield "upgrade", _OLD_WARDEN
     yield from _process(probe, now_s)
     yield "disk", _disk(probe.metrics)
     yield "cgroups", _isolation(probe.metrics)
@@ -265,6 +255,9 @@ def _clock(own: Offset | Unknown, leader: Offset | Unknown) -> Verdict:
 
 
 def _version(own: str, leader: str) -> Verdict:
+    if is_too_old(own):
+        fix = "Follow the upgrade notes, which have the steps for this version."
+        return Verdict(PROBLEM, f"runs {own}, but the oldest supported is {OLDEST_PEER}", fix)
     if not own or not leader:
         return Verdict(SKIPPED, "the leader's version is unknown" if own else "it is unknown")
     if own != leader:
@@ -291,7 +284,7 @@ def _agent_policy(agent: Agent) -> Verdict:
         return Verdict(PROBLEM, status.problem, _SEE_LOG)
     if record.HasField("security_policy_current"):
         if not record.security_policy_current:
-            fix = "Run `mesos-py security apply DIR`. Upgrade an agent that stays behind."
+            fix = "Run `mesos-py security apply DIR`. If the agent stays behind, see its log."
             return Verdict(PROBLEM, f"{_enforces(status.version)}, not the leader's policy", fix)
     elif agent.probe.expires_s is not None and not status.digest:
         return Verdict(SKIPPED, "it reports no policy to compare")

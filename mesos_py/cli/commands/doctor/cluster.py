@@ -80,12 +80,11 @@ class Survey:
                 # would also deny access, and write an audit log entry.
                 self._prober.may_read_metrics = False
             try:
-                if (queue := queue_text.fetch(client)) is not None:
-                    found.idle_bookings = queue_text.idle_bookings(queue)
-                    found.work = [
-                        (e["user"], f"{e['job'] or e['name']} ({e['state']})")
-                        for e in queue["entries"]
-                    ]
+                queue = queue_text.fetch(client)
+                found.idle_bookings = queue_text.idle_bookings(queue)
+                found.work = [
+                    (e["user"], f"{e['job'] or e['name']} ({e['state']})") for e in queue["entries"]
+                ]
             except MesosPyError as error:
                 found.gaps.append(Unknown(f"the leader did not list its queue: {error.message}"))
             found.connected_hosts = [
@@ -99,7 +98,7 @@ class Survey:
                         Unknown(f"the leader did not send its policy: {error.message}")
                     )
                 except MesosPyError:
-                    pass  # The caller is not an administrator, or the leader is too old.
+                    pass  # The caller is not an administrator.
             wanted = list(filter(is_wanted, records))
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
         return found
@@ -130,8 +129,8 @@ class Survey:
         return [
             replace(each, remembered=each.address not in present)
             for each in pool.map(self._inspect_master, sorted(unlisted))
-            # Do not list the leader twice. A leader of an older release does not report its own
-            # election address, so it can look like an unlisted master.
+            # Do not list the leader twice. If its probe failed, its own election address is
+            # unknown, so it can look like an unlisted master.
             if not (each.leading and has_leader)
         ]
 

@@ -25,7 +25,7 @@ def read(metrics: Values, *names: str) -> list[float] | Unknown:
     if isinstance(metrics, Unknown):
         return metrics
     if not all(name in metrics for name in names):
-        return Unknown("it does not report this", "Upgrade it, or wait until it has started.")
+        return Unknown("it does not report this", "Wait until it has started.")
     values = [metrics[name] for name in names]
     return values if all(map(math.isfinite, values)) else Unknown("it cannot measure this")
 

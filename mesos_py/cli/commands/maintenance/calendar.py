@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -13,7 +11,7 @@ from mesos_py.cli import completers, output
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, Refused
+from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -102,8 +100,7 @@ def create(client: OperatorClient, /, *, force: bool, as_json: bool, **options: 
 
     reservation = convert.from_options(options, time.time())
     try:
-        with _recent_master():
-            row = convert.row(client.create_advance_reservation(reservation, force=force))
+        row = convert.row(client.create_advance_reservation(reservation, force=force))
     except InvalidValue as error:
         if error.field not in convert.OPTIONS:
             raise
@@ -126,8 +123,7 @@ def list_(client: OperatorClient, *, as_json: bool) -> None:
     """List advance reservations, what they lack, and the tasks that are in their way."""
     from mesos_py.cli.commands.maintenance import advance_reservations as convert
 
-    with _recent_master():
-        listed = [convert.row(each) for each in client.advance_reservations()]
+    listed = [convert.row(each) for each in client.advance_reservations()]
     output.show(listed, columns(time.time()), as_json=as_json, empty="no advance reservations")
     for row in () if as_json else listed:
         _print_notes(row)
@@ -138,19 +134,8 @@ def list_(client: OperatorClient, *, as_json: bool) -> None:
 @with_master
 def delete(client: OperatorClient, *, name: str) -> None:
     """Delete the advance reservation NAME. Tasks that run within it keep running."""
-    with _recent_master():
-        client.delete_advance_reservation(name)
+    client.delete_advance_reservation(name)
     click.echo(f"deleted {name}")
-
-
-@contextlib.contextmanager
-def _recent_master() -> Iterator[None]:
-    try:
-        yield
-    except InvalidValue as error:
-        if error.field == "type":
-            raise Refused("this master's release has no advance reservations; upgrade it") from None
-        raise
 
 
 def columns(now: float) -> list[Column]:

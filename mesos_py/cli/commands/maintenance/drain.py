@@ -68,7 +68,8 @@ def command(
 
     within_s = evacuation.seconds_allowed(deadline_s, force=force)
     found = find.agent_entry(client, agent)
-    evacuation.require_support(found, deadline_s)
+    if within_s:
+        evacuation.require_supported_master(client)
     agent_id, host = found.agent_info.id.value, agent_name(found.agent_info.hostname)
     lines = _preview(client, found, within_s)
     if dry_run:
@@ -97,7 +98,7 @@ def _preview(client: OperatorClient, agent: Response.GetAgents.Agent, within_s: 
         return []
     try:
         tasks = client.tasks(max_completed=0)
-        entries = (queue_text.fetch(client) or {}).get("entries", [])
+        entries = queue_text.fetch(client)["entries"]
     except Refused:  # The caller may lack the right to list tasks.
         tasks, entries = [], []
     return list(preview(agent, client.agents(), tasks, within_s, time.time(), entries))

@@ -12,7 +12,8 @@ import click
 
 from mesos_py.cli.options import DURATION
 from mesos_py.config.types import duration_text
-from mesos_py.errors import InvalidValue, Refused
+from mesos_py.errors import InvalidValue, Refused, UnsupportedProtocol
+from mesos_py.version import OLDEST_PEER, is_too_old
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -42,11 +43,17 @@ def seconds_allowed(deadline_s: float | None, *, force: bool) -> float:
     return deadline_s
 
 
-def require_support(agent: Response.GetAgents.Agent, deadline_s: float | None) -> None:
-    """Raise InvalidValue if --deadline is given, but the master is too old to support it."""
-    if deadline_s and agent.state == "connected" and not agent.HasField("service_instances"):
-        reason = "needs a master of release 0.4.0 or later; this one would kill all tasks at once"
-        raise InvalidValue("deadline", duration_text(deadline_s), reason)
+def require_supported_master(client: OperatorClient) -> None:
+    """Raise UnsupportedProtocol if the leader is below the version floor.
+
+    Call this before a request with a deadline. Such a master might ignore the deadline, and kill
+    all tasks at once.
+    """
+    if is_too_old(version := client.version().version):
+        raise UnsupportedProtocol(
+            f"the master runs {version}, but the oldest supported is {OLDEST_PEER}; "
+            "use the mesos-py command on the master's host"
+        )
 
 
 class Services:

@@ -146,11 +146,12 @@ def start(
     now = client.maintenance_schedule()
     named = [windows.entry_of(now, text) for text in machines]
     if within_s:
+        evacuation.require_supported_master(client)
         try:
             _empty_agents(client, named, within_s, deadline_s)
         except Forbidden as error:
-            # Without --deadline, only warn. In earlier releases, this command did not require the
-            # permission to drain agents.
+            # Without --deadline, only warn. The permission to take machines down does not
+            # include the permission to drain agents.
             if deadline_s is not None:
                 raise
             text = f"mesos-py: warning: not waiting for tasks to end: {error.message}"
@@ -185,8 +186,6 @@ def _empty_agents(
 
     drain.wait_until_clear("maintenance start", lambda: unregistered(agents()))
     found, services = agents(), evacuation.Services(client)
-    for each in found:
-        evacuation.require_support(each, deadline_s)
     found = [each for each in found if each.service_instances or each.running_tasks]
     drained = {each.agent_info.id.value for each in found}
     for each in found:

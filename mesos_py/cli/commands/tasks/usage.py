@@ -14,7 +14,7 @@ from mesos_py.cli import output
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, Refused
+from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -72,12 +72,7 @@ def command(
     until_s = None if until is None else history.moment("--until", until)
     if since_s >= min(time.time(), math.inf if until_s is None else until_s):
         raise InvalidValue("--since", since, "must be in the past, and before --until")
-    try:
-        report = client.usage_report(by, since=since_s, until=until_s)
-    except InvalidValue as error:
-        if error.field == "type":
-            raise Refused(history.TOO_OLD) from None
-        raise
+    report = client.usage_report(by, since=since_s, until=until_s)
     complete, has_past = not report.coverage.gaps, report.HasField("usage_half_life_seconds")
     rows: list[Row] = [
         {
@@ -86,9 +81,7 @@ def command(
             **{name: round(getattr(each, name), 9) for name in _HOURS},
             # Repeat `complete` in each row, so that a saved report shows whether data is missing.
             "complete": complete,
-            # Older masters do not report work lost to preemption, or paused time.
-            **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _LOSSES},
-            **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _PAUSES},
+            **{name: round(getattr(each, name), 9) for name in (*_LOSSES, *_PAUSES)},
             **{
                 key: resources(each.past_usage).get(name, 0.0) if has_past else None
                 for key, name in _PAST.items()

@@ -16,6 +16,7 @@ from mesos_py.v1.operator_pb2_grpc import (
     add_OperatorServiceServicer_to_server,
 )
 from mesos_py.v1.types_pb2 import TASK_RUNNING, TaskState, TaskStatus
+from mesos_py.version import VERSION
 
 CLUSTER = "11111111-2222-3333-4444-555555555555"
 
@@ -31,7 +32,7 @@ def agent(number: int, **fields) -> pb.Response.GetAgents.Agent:
         **{
             "active": True,
             "state": "connected",
-            "version": "0.1.0",
+            "version": VERSION,
             "registered_time": types_pb2.TimeInfo(nanoseconds=1_500_000_000),
             "total_resources": Resources.parse("cpus:4;mem:1024;ports:[1000-1009]").to_proto(),
             "allocated_resources": Resources.parse("cpus:1.5;ports:[1000-1001]").to_proto(),
