@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 import os
 import re
@@ -10,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from mesos_py.config import textfiles
 from mesos_py.model.project_files import LOCK, PYPROJECT, read_pyproject
 
 # A new format gives new keys, and the old environments age out of the cache.
@@ -85,10 +85,8 @@ def _requirements(path: Path, seen: set[Path]) -> Iterator[str]:
     if not path.is_file() or path.resolve() in seen:
         return
     seen.add(path.resolve())
-    data = path.read_bytes()
     # PowerShell's `pip freeze > requirements.txt` writes UTF-16.
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = data.decode("utf-16" if is_wide else "utf-8-sig", "replace")
+    text = textfiles.decode(path.read_bytes(), "replace")
     text = re.sub(r"\\\r?\n", " ", re.sub(r"(^|(?<=\s))#[^\r\n]*", "", text))
     for line in filter(None, map(str.strip, text.splitlines())):
         yield line

@@ -22,12 +22,6 @@ from mesos_py.errors import InvalidValue
 
 MAX_BYTES: Final = 16 * 2**20
 
-# UTF-32 comes first: its little-endian mark starts with that of UTF-16.
-_ENCODINGS: Final = (
-    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "UTF-32"),
-    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "UTF-16"),
-)
-
 
 def read_text(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_BYTES) -> str:
     """Read a file or pipe of at most `max_bytes` and decode it with `decode_text`.
@@ -69,16 +63,29 @@ def expand_file_uri(field: str, value: str) -> str:
     return read_text(field, value.removeprefix("file://")).strip()
 
 
-def decode_text(field: str, data: bytes, *, source: str) -> str:
-    """Decode UTF-8, or the encoding that a byte order mark names, and convert line ends to LF."""
-    encoding = next((name for marks, name in _ENCODINGS if data.startswith(marks)), "UTF-8")
+def decode(data: bytes, errors: str = "strict") -> str:
+    """Decode UTF-8, or the encoding that a byte order mark names. Raises UnicodeDecodeError.
+
+    `errors` names the handler for invalid UTF-8. Invalid UTF-16 or UTF-32 is always an error.
+    """
+    encoding = json.detect_encoding(data)
+    # Other results, such as "utf-16-le", are guesses from null bytes, which binary files have too.
+    if encoding in ("utf-16", "utf-32"):
+        return data.decode(encoding)
+    return data.decode("utf-8-sig", errors)
+
+
+def decode_text(field: str, data: bytes, *, source: str, errors: str = "strict") -> str:
+    """Decode a file like `decode`, and convert line ends to LF. Raises InvalidValue."""
     try:
-        text = data.decode(encoding)
+        text = decode(data, errors)
     except UnicodeDecodeError as error:
-        reason = f"cannot be read: invalid {encoding} at byte {error.start}"
+        # The decoder of UTF-8 counts from the end of the byte order mark.
+        position = error.start + len(data) - len(error.object)
+        reason = f"cannot be read: invalid {error.encoding.upper()} at byte {position}"
         raise InvalidValue(field, source, reason) from None
-    if data and not text:
-        raise InvalidValue(field, source, f"cannot be read: only a {encoding} byte order mark")
+    if not text and data.removeprefix(codecs.BOM_UTF8):
+        raise InvalidValue(field, source, "cannot be read: only a byte order mark")
     if "\0" in text:
         raise InvalidValue(field, source, "cannot be read: contains a null character")
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")

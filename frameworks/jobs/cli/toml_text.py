@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import datetime
 import re
 from typing import Any, Final
@@ -26,14 +25,9 @@ _UNDECODED: Final = re.compile("[\udc80-\udcff]")
 
 
 def decode(data: bytes, source: str) -> str:
-    """Decode a job file. A comment may be in a legacy encoding such as Windows-1252."""
-    try:
-        return textfiles.decode_text("FILE", data, source=source)
-    except InvalidValue:
-        if b"\0" in data or data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-            raise
-    text = data.removeprefix(codecs.BOM_UTF8).decode(errors="surrogateescape")
-    return re.sub("\r\n?", "\n", text)
+    """Decode a job file. A comment may be in another encoding, such as Windows-1252."""
+    # `parse` refuses the bytes that are not decoded, if they are in a key or a value.
+    return textfiles.decode_text("FILE", data, source=source, errors="surrogateescape")
 
 
 def parse(text: str, source: str) -> Json:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import gzip
 import re
 import unicodedata
@@ -23,7 +22,6 @@ from mesos_py.errors import InvalidValue
 
 MAX_BYTES: Final = 256 * 1024 * 1024
 _DETECT_CHARS: Final = 64 * 1024
-_WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 # Matches the column-aligned output of `sacct` without -P. That format truncates values, so it is
 # detected only to reject it with a helpful error.
 _ALIGNED_SACCT: Final = re.compile(r"\bJobID\b.*\n-+ -|\AJobID  +\w")
@@ -64,12 +62,11 @@ def _read(path: Path) -> str:
         raise InvalidValue("TRACE", str(path), f"cannot be read: {reason}") from None
     if len(data) > MAX_BYTES:
         raise InvalidValue("TRACE", str(path), f"has more than {MAX_BYTES} bytes of text")
-    if not data.startswith(_WIDE_MARKS):
-        # Job names and comments can have any encoding. Escape invalid bytes instead of replacing
-        # them, so that different role names stay distinct.
-        data = data.decode(errors="backslashreplace").encode()
+    # Job names and comments can have any encoding. Escape invalid bytes instead of replacing them,
+    # so that different role names stay distinct.
+    text = decode_text("TRACE", data, source=str(path), errors="backslashreplace")
     # An accented letter has two encodings, which must not turn one user into two.
-    return unicodedata.normalize("NFC", decode_text("TRACE", data, source=str(path)))
+    return unicodedata.normalize("NFC", text)
 
 
 def _detect(path: Path, table: Table, *, is_table: bool) -> str:

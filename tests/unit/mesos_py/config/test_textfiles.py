@@ -27,6 +27,31 @@ def test_oversized_undecodable_or_binary_file_is_rejected(tmp_path, data, reason
         textfiles.read_text("f", tmp_path / "f", max_bytes=10)
 
 
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        ("a = 1".encode("utf-16-le"), "null character"),
+        ("a = 1".encode("utf-32-be"), "null character"),
+        (b"\xff\xfe", "only a byte order mark"),
+        (b"\xef\xbb\xbfa\xe9", "invalid UTF-8 at byte 4"),
+        (b"\xff\xfea\0b", "invalid UTF-16-LE at byte 4"),
+    ],
+)
+def test_text_with_a_missing_or_wrong_byte_order_mark_is_rejected(data, reason):
+    with pytest.raises(InvalidValue, match=reason):
+        textfiles.decode_text("f", data, source="f")
+
+
+def test_error_handler_applies_to_utf_8_but_does_not_hide_truncated_utf_16():
+    assert textfiles.decode(b"caf\xe9", "backslashreplace") == "caf\\xe9"
+    with pytest.raises(UnicodeDecodeError):
+        textfiles.decode("ann\n".encode("utf-16")[:-1], "backslashreplace")
+
+
+def test_empty_file_that_notepad_saved_as_utf_8_is_read_as_empty():
+    assert textfiles.decode_text("f", b"\xef\xbb\xbf", source="f") == ""
+
+
 @pytest.mark.parametrize("depth", [textfiles.MAX_DEPTH + 1, 5000])
 def test_deeply_nested_json_or_toml_is_rejected(depth):
     text = "[" * depth + "]" * depth
