@@ -1,19 +1,22 @@
-"""Blocking HTTP requests, for commands and threads that have no event loop."""
+"""Blocking HTTP requests, for commands and threads that have no event loop.
+
+This uses `http.client`, because importing urllib3 would slow down every short command in a job.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
+import socket
 import ssl
 from collections.abc import Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesos_py.base.address import Address
 from mesos_py.base.dialing import dial
 from mesos_py.security.own_account import dial_without_tls
 from mesos_py.security.tls import tls_errors
 
-Connection: TypeAlias = http.client.HTTPConnection
 # What a connection raises if the network or the server fails.
 FAILURES: Final = (OSError, http.client.HTTPException)
 
@@ -24,18 +27,32 @@ class Reply(NamedTuple):
     headers: http.client.HTTPMessage
 
 
+class Connection(http.client.HTTPConnection):
+    """A connection that tries all addresses of its host, and checks who answers.
+
+    The base class would spend the whole timeout on an address that drops packets.
+    """
+
+    def __init__(self, server: str, timeout_s: float, context: ssl.SSLContext | None) -> None:
+        if context is not None:
+            self.default_port = http.client.HTTPS_PORT
+        super().__init__(server, timeout=timeout_s)
+        self._timeout_s, self._tls = timeout_s, context
+
+    def connect(self) -> None:
+        """Open the connection. Raises OSError."""
+        connect = dial_without_tls if self._tls is None else dial
+        self.sock = connect(self.host, self.port, self._timeout_s)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self._tls is not None:
+            self.sock = self._tls.wrap_socket(self.sock, server_hostname=self.host)
+
+
 def connection_to(
     server: Address | str, timeout_s: float, context: ssl.SSLContext | None = None
 ) -> Connection:
     """Return a connection that opens on first use, with TLS if there is a `context`."""
-    if context is None:
-        made = http.client.HTTPConnection(str(server), timeout=timeout_s)
-    else:
-        made = http.client.HTTPSConnection(str(server), timeout=timeout_s, context=context)
-    # The default spends the whole timeout on an address that drops packets.
-    connect = dial_without_tls if context is None else dial
-    vars(made)["_create_connection"] = lambda to, limit_s, _: connect(to[0], to[1], limit_s)
-    return made
+    return Connection(str(server), timeout_s, context)
 
 
 def request(
