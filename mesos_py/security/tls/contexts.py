@@ -11,7 +11,7 @@ import re
 import ssl
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
@@ -133,22 +133,21 @@ class Tls:
 
     def _is_plainly_current(self) -> bool:
         """Return whether OpenSSL can read every certificate and finds all within their dates."""
-        files, found = self.files, []
         try:
-            if files.cert is not None:
-                # `ssl` has no public function that decodes a certificate which is not a CA.
-                found.append(ssl._ssl._test_decode_cert(files.cert))  # type: ignore[attr-defined]
-            store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            for pem in (self.ca, self.cert):
-                if pem is not None:
-                    store.load_verify_locations(cadata=pem.decode("ascii"))
-            found += store.get_ca_certs()
-            return len(found) == store.cert_store_stats()["x509"] and all(
-                _parse_time(each["notBefore"]) <= time.time() <= _parse_time(each["notAfter"])
-                for each in found
-            )
-        except (OSError, ValueError, AttributeError):
+            verifier = self._context(ssl.PROTOCOL_TLS_SERVER)
+            if self.cert is not None:
+                # `ssl` shows only the dates of authorities, so a handshake checks the own
+                # certificate. Trust that certificate, because another authority may have issued it.
+                verifier.load_verify_locations(cadata=self.cert.decode("ascii"))
+                _present_certificate(self._context(ssl.PROTOCOL_TLS_CLIENT), verifier)
+        except (OSError, ValueError, InvalidValue):
             return False
+        authorities: list[dict[str, Any]] = verifier.get_ca_certs()
+        checked = len(authorities) + (self.cert is not None)
+        return checked == verifier.cert_store_stats()["x509"] and all(
+            _parse_time(each["notBefore"]) <= time.time() <= _parse_time(each["notAfter"])
+            for each in authorities
+        )
 
     def server_context(self, clients: ssl.VerifyMode, protocol: str = "http/1.1") -> ssl.SSLContext:
         """Create a server context that verifies client certificates according to `clients`."""
@@ -227,6 +226,19 @@ class Tls:
 
     def _reject_encrypted_key(self) -> NoReturn:
         raise InvalidValue(KEY_FIELD, str(self.files.key), "is encrypted; remove its passphrase")
+
+
+def _present_certificate(client_context: ssl.SSLContext, verifier: ssl.SSLContext) -> None:
+    """Shake hands in memory. Raises SSLError if `verifier` refuses the client's certificate."""
+    client_context.check_hostname, client_context.verify_mode = False, ssl.CERT_NONE
+    verifier.verify_mode, verifier.num_tickets = ssl.CERT_REQUIRED, 0
+    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = client_context.wrap_bio(to_client, to_server)
+    server = verifier.wrap_bio(to_server, to_client, server_side=True)
+    for side in (client, server, client):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    server.do_handshake()
 
 
 def _parse_time(text: str) -> float:
