@@ -17,6 +17,7 @@ MesosPyError
 ├── NotLeader
 ├── Unavailable
 │   └── MasterUnreachable
+│       └── MasterTimedOut
 ├── TooLarge
 ├── PortInUse
 └── InternalError
@@ -26,9 +27,6 @@ MesosPyError
 """
 
 from __future__ import annotations
-
-# The part of an Unavailable error's message that tells a hung peer from a refused connection.
-TIMED_OUT = "did not respond in time"
 
 
 class MesosPyError(Exception):
@@ -222,6 +220,13 @@ class MasterUnreachable(Unavailable):
     """No leading master responded at any of the given addresses."""
 
     code = "master-unreachable"
+
+
+class MasterTimedOut(MasterUnreachable):
+    """A master did not respond in time, as opposed to refusing the connection.
+
+    Its `code` is that of `MasterUnreachable`.
+    """
 
 
 class TooLarge(MesosPyError):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from mesos_py.base.address import Address
 from mesos_py.election.leader_client import LeaderClient
-from mesos_py.errors import TIMED_OUT, MasterUnreachable, NotLeader
+from mesos_py.errors import MasterTimedOut, MasterUnreachable, NotLeader
 from mesos_py.model.job_calls import Call, Reply
 from mesos_py.security.identity import Identity
 from mesos_py.transport import json_calls
@@ -126,9 +126,8 @@ class JsonClient(LeaderClient):
         def noting_timeouts(address: Address, timeout_s: float) -> T:
             try:
                 return send(address, timeout_s)
-            except MasterUnreachable as error:
-                if TIMED_OUT in error.message:
-                    slow.append(address)
+            except MasterTimedOut:
+                slow.append(address)
                 raise
 
         try:

@@ -26,6 +26,7 @@ from mesos_py.base.address import Address
 from mesos_py.election import leader_client
 from mesos_py.errors import (
     InvalidValue,
+    MasterTimedOut,
     MasterUnreachable,
     MesosPyError,
     NotFound,
@@ -760,5 +761,7 @@ def _convert_error(raw: grpc.RpcError, peer: Address) -> MesosPyError:
     error = rpc.from_rpc_error(call, peer)
     from_master = any(key == rpc.ERROR_KEY for key, _ in call.trailing_metadata() or ())
     if isinstance(error, Unavailable) and not from_master:
+        if call.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
+            return MasterTimedOut(error.message, **error.fields)
         return MasterUnreachable(error.message, **error.fields)
     return error

@@ -12,7 +12,7 @@ from mesos_py.base.address import Address, parse_address
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
-from mesos_py.errors import MasterUnreachable, NotLeader
+from mesos_py.errors import MasterTimedOut, MasterUnreachable, NotLeader
 from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.security.known_masters import KnownMasters
@@ -93,6 +93,7 @@ class LeaderClient(ABC):
         deadline = time.monotonic() + self._capped(self.timeout_s)
         search = new_search(self._masters, self._leader, deadline)
         failures: list[str] = []
+        timed_out = False
         while (address := search.next()) is not None:
             # An unresponsive address must leave time to try the others.
             share_s = max(deadline - time.monotonic(), 0.0) / (search.others + 1)
@@ -100,6 +101,7 @@ class LeaderClient(ABC):
                 response = send(address, share_s)
             except (MasterUnreachable, NotLeader) as error:
                 failures.append(str(error))
+                timed_out |= isinstance(error, MasterTimedOut)
                 if isinstance(error, NotLeader) or self._may_be_replaced(error):
                     self._electing = True
                 if isinstance(error, NotLeader) and error.leader:
@@ -108,7 +110,8 @@ class LeaderClient(ABC):
                 self._leader = address
                 return response
         self._leader = None
-        raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
+        kind = MasterTimedOut if timed_out else MasterUnreachable
+        raise kind("; ".join(dict.fromkeys([*failures, *search.failures])))
 
 
 class Retry:

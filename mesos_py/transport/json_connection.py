@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from mesos_py.base.address import Address
 from mesos_py.base.dialing import dial
-from mesos_py.errors import TIMED_OUT, InternalError, InvalidValue, MasterUnreachable
+from mesos_py.errors import InternalError, InvalidValue, MasterTimedOut, MasterUnreachable
 from mesos_py.security import own_account
 from mesos_py.transport import json_calls
 from mesos_py.transport.wire_errors import decode_error
@@ -87,7 +87,7 @@ class JsonConnection:
             self.close()
             reason = getattr(error, "strerror", None) or "Socket closed"
             if isinstance(error, TimeoutError):
-                raise MasterUnreachable(f"{peer} {TIMED_OUT}", address=peer) from error
+                raise MasterTimedOut(f"{peer} did not respond in time", address=peer) from error
             if is_reused or isinstance(
                 error, ConnectionRefusedError | own_account.UntrustedListener
             ):

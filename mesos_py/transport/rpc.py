@@ -429,7 +429,7 @@ def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.M
                 f"cannot reach {peer}: {_connect_failure(message)}", address=peer
             )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            return errors.Unavailable(f"{peer} {errors.TIMED_OUT}", address=peer)
+            return errors.Unavailable(f"{peer} did not respond in time", address=peer)
         case grpc.StatusCode.CANCELLED:
             return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
         # WRITE_FAILED is generated locally and not by the peer; see `PeerStatus`.

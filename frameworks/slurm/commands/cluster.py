@@ -18,7 +18,7 @@ from frameworks.slurm.core.job_ids import JobId
 from frameworks.slurm.core.nodes import GPU_OPTIONS, Node, Size
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.values import is_number
-from mesos_py.errors import TIMED_OUT, Unavailable
+from mesos_py.errors import MasterTimedOut, Unavailable
 
 T = TypeVar("T")
 
@@ -73,7 +73,7 @@ def session(
             try:
                 result = first_call(client)
             except Unavailable as error:
-                if changes and TIMED_OUT in error.message:
+                if changes and isinstance(error, MasterTimedOut):
                     end_s = began_s + _CHANGE_S
                 if time.monotonic() + 2 * _RETRY_S >= end_s:
                     raise

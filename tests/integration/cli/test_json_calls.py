@@ -15,7 +15,7 @@ from frameworks.jobs.client import JobClient
 from frameworks.slurm.commands import cluster as slurm_cluster
 from frameworks.slurm.commands import scancel
 from mesos_py.base.address import parse_address
-from mesos_py.errors import MasterUnreachable, MesosPyError
+from mesos_py.errors import MasterTimedOut, MasterUnreachable, MesosPyError
 from mesos_py.json_client import JsonClient
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
@@ -227,7 +227,7 @@ def test_slow_master_gets_the_time_that_refusing_addresses_left(plain, monkeypat
 
     def needs_half_of_the_timeout(self, address, path, content, timeout_s):
         if str(address) == plain.address and timeout_s < 1500:
-            raise MasterUnreachable(f"{address} did not respond in time")
+            raise MasterTimedOut(f"{address} did not respond in time")
         return post(self, address, path, content, timeout_s)
 
     monkeypatch.setattr(JsonConnection, "post", needs_half_of_the_timeout)
@@ -235,10 +235,24 @@ def test_slow_master_gets_the_time_that_refusing_addresses_left(plain, monkeypat
         assert str(client.leader()) == plain.address
 
 
-@pytest.mark.parametrize(("why", "tries"), [("did not respond in time", 6), ("refused", 2)])
-def test_slurm_change_waits_longer_for_a_hung_master_than_for_none(monkeypatch, why, tries):
+@pytest.mark.parametrize("kind", [JsonClient, OperatorClient])
+@pytest.mark.parametrize("hangs", [True, False])
+def test_only_a_hung_master_raises_master_timed_out(kind, hangs):
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if hangs:
+            server.listen()
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        with kind(address, timeout_s=0.3 if hangs else LIMIT_S) as client:
+            with pytest.raises(MasterUnreachable) as raised:
+                client.queue()
+    assert isinstance(raised.value, MasterTimedOut) == hangs
+
+
+@pytest.mark.parametrize(("error", "tries"), [(MasterTimedOut, 6), (MasterUnreachable, 2)])
+def test_slurm_change_waits_longer_for_a_hung_master_than_for_none(monkeypatch, error, tries):
     monkeypatch.setattr(slurm_cluster, "time", Mock(monotonic=itertools.count(0, 10).__next__))
-    call = Mock(side_effect=MasterUnreachable(why))
+    call = Mock(side_effect=error("no answer"))
     with pytest.raises(MasterUnreachable), slurm_cluster.session(call):
         pass
     assert call.call_count == tries

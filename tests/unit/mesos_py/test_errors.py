@@ -44,6 +44,7 @@ def test_an_error_survives_pickling(error):
 def test_every_error_has_its_own_code():
     found = [e for e in vars(errors).values() if isinstance(e, type)]
     found.remove(errors.FrameworkRemoved)  # It shares the code of Refused.
+    found.remove(errors.MasterTimedOut)  # It shares the code of MasterUnreachable.
     codes = [error.code for error in found if issubclass(error, MesosPyError)]
     # InvalidResources subclasses InvalidValue but has a more specific code.
     assert len(codes) == len(set(codes)) > 10

@@ -104,8 +104,9 @@ def test_error_code_shared_with_a_subclass_decodes_to_the_base_class() -> None:
 @pytest.mark.parametrize("error", [*SPECIAL, *PLAIN], ids=repr)
 def test_each_error_type_round_trips_through_a_grpc_status(error: errors.MesosPyError) -> None:
     back = returned(error)
-    # FrameworkRemoved has the code of Refused, and is only ever sent as an ERROR event.
-    assert type(back) is (errors.Refused if type(error) is errors.FrameworkRemoved else type(error))
+    # These two have the code of their base class. Only clients raise them.
+    is_local = type(error) in (errors.FrameworkRemoved, errors.MasterTimedOut)
+    assert type(back) is (type(error).__base__ if is_local else type(error))
     assert str(back) == str(error)
 
 
