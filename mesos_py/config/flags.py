@@ -88,6 +88,10 @@ class Flag(Generic[T]):
     group: str = DEFAULT_GROUP
 
     @property
+    def names(self) -> tuple[str, ...]:
+        return (self.name,)
+
+    @property
     def default_text(self) -> str:
         if self.required:
             return "(required)"

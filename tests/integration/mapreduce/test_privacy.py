@@ -76,7 +76,7 @@ def write_old_state(state):
 
 
 @pytest.mark.parametrize("jobs_mode", [0o755, 0o1777], ids=oct)
-def test_job_tracker_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
+def test_existing_job_tracker_state_is_hidden_from_other_users(shared, jobs_mode):
     write_old_state(shared)
     (shared / "jobs").chmod(jobs_mode)
     assert leaks(shared) == {"journal", "history", "trackers", "jobs"}

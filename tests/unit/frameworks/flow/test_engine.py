@@ -16,7 +16,6 @@ from frameworks.flow.solvers.race import SolverFailed
 from mesos_py import TASK_FAILED, TASK_LOST, TaskStatus
 from mesos_py.errors import NotFound, Unavailable
 from mesos_py.formats import UnsupportedFormat
-from mesos_py.model.task_states import NOT_ON_AGENT
 from mesos_py.v1.scheduler_pb2 import Event
 from tests.kit.flow.cell import Cell
 
@@ -90,9 +89,7 @@ def test_launch_stored_but_not_sent_before_a_restart_is_retried(service):
     assert service.engine.schedule(service.cell.view())[0]
     service.restart()
     assert service.engine.launched() == [("j-1.0", "a")]
-    lost = TaskStatus(
-        state=TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=NOT_ON_AGENT
-    )
+    lost = TaskStatus(state=TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, not_on_agent=True)
     lost.task_id.value = "j-1.0"
     service.engine.apply([Event(type=Event.UPDATE, update=Event.Update(status=lost))])
     service.run()

@@ -30,12 +30,6 @@ def test_master_that_was_never_reached_is_not_retried(operator):
         JobClient().request("GET", "/jobs")
 
 
-def test_master_without_the_rpc_is_reported_as_too_old(operator):
-    operator.call_jobs.side_effect = errors.UnsupportedProtocol("unimplemented")
-    with pytest.raises(errors.UnsupportedProtocol, match="too old for jobs"):
-        JobClient().request("GET", "/jobs")
-
-
 @pytest.mark.parametrize(
     "error",
     [

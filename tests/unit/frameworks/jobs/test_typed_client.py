@@ -136,13 +136,13 @@ def test_listed_submission_takes_no_value_from_its_neighbour(client):
     assert client.submissions().submissions == [client.submission(each) for each in numbers]
 
 
-@pytest.mark.parametrize(("has_route", "requests"), [(True, 2), (False, 4)])
-def test_cancel_many_returns_each_result_from_new_and_old_masters(
-    client, monkeypatch, has_route, requests
+@pytest.mark.parametrize(("may_use_route", "requests"), [(True, 2), (False, 4)])
+def test_cancel_many_returns_each_result_with_or_without_the_batch_route(
+    client, monkeypatch, may_use_route, requests
 ):
     monkeypatch.setattr(submissions, "MAX_BATCH", 2)
-    if not has_route:
-        monkeypatch.setattr(actions, "handle_many", Mock(side_effect=NotFound("route", "POST")))
+    if not may_use_route:
+        monkeypatch.setattr(actions, "handle_many", Mock(side_effect=Forbidden("a job's token")))
     first, second, third = (client.submit(ARRAY).number for _ in range(3))
     client.request.reset_mock()
     found = client.cancel_many({first: None, 9999: None, second: [0, 2], third: []})

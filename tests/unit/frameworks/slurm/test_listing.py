@@ -85,12 +85,11 @@ def test_bad_width_or_state_is_refused_by_name(command, line, named):
     [
         (Record(0, "running", "unreachable"), "R", "RUNNING"),
         (Record(0, "stopping", message="requeued"), "CG", "RUNNING"),
-        (Record(0, "stopping", message="cancelled by ann"), "CG", "CANCELLED"),
         (Record(0, "stopping", message="ended by ann", cancelling=True), "CG", "CANCELLED"),
         (Record(0, "stopping", message="cancelled a read", cancelling=False), "CG", "RUNNING"),
         (Record(0, "failed", "timeout"), "TO", "TIMEOUT"),
         (Record(0, "failed", "memory"), "OOM", "OUT_OF_MEMORY"),
-        (Record(0, "failed", "exit", message="Out of memory: 1"), "OOM", "OUT_OF_MEMORY"),
+        (Record(0, "failed", "exit", message="Out of memory: 1"), "F", "FAILED"),
         (Record(0, "failed", "lost"), "NF", "NODE_FAIL"),
         (Record(0, "failed", "preempted"), "PR", "PREEMPTED"),
         (Record(0, "failed", "error"), "F", "FAILED"),

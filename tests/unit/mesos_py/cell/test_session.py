@@ -111,5 +111,5 @@ def test_transaction_commit_on_a_standby_is_rejected():
 def test_master_without_transactions_is_fatal_only_if_they_are_required(required):
     session = subscribed_session()
     session.watch_cell(Watch(), required=required)
-    session.receive([Event(type=Event.REFUSED, refused=Event.Refused(field="type", value="1000"))])
+    session.receive([Event(type=Event.REFUSED, refused=Event.Refused(call=Call.WATCH_CELL))])
     assert isinstance(session.fatal, UnsupportedProtocol) == required

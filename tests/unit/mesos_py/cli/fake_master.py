@@ -7,9 +7,10 @@ from typing import NoReturn
 import grpc
 
 from mesos_py.errors import MesosPyError, NotFound
+from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.resources import Resources
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, calendar_pb2, maintenance_pb2, types_pb2
+from mesos_py.v1 import agent_pb2, calendar_pb2, jobs_pb2, maintenance_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import (
     OperatorServiceServicer,
@@ -100,6 +101,7 @@ class FakeMaster(OperatorServiceServicer):
         self.before_call: Callable[[pb.Call], None] = lambda call: None
         self.chunk = 1 << 16
         self.port = 0
+        self.version = "9.9.9"
 
     def Execute(self, request, context):
         self.calls.append(request)
@@ -109,8 +111,15 @@ class FakeMaster(OperatorServiceServicer):
         kind = pb.Call.Type.Name(request.type)
         return getattr(self, f"_{kind.lower()}")(request)
 
+    def CallJobs(self, request, context):
+        """Answer as a job scheduler in which no name matches any work."""
+        assert request.path.endswith(RESOLVE_PATH), request.path
+        return jobs_pb2.Response(status=200, body=b'{"work": null}')
+
     def ReadOutput(self, request, context):
-        context.abort(grpc.StatusCode.UNIMPLEMENTED, "only ReadLog")
+        if self.failure is not None:
+            abort(context, self.failure)
+        return agent_pb2.OutputResponse(ready=[0])
 
     def ReadLog(self, request, context) -> Iterator[agent_pb2.LogChunk]:
         self.reads.append(agent_pb2.ReadLogRequest.FromString(request.SerializeToString()))
@@ -131,7 +140,9 @@ class FakeMaster(OperatorServiceServicer):
         return pb.Response(get_health=pb.Response.GetHealth(healthy=True))
 
     def _get_version(self, _):
-        info = types_pb2.VersionInfo(version="9.9.9", protocol_version=1, oldest_protocol_version=1)
+        info = types_pb2.VersionInfo(
+            version=self.version, protocol_version=1, oldest_protocol_version=1
+        )
         return pb.Response(get_version=pb.Response.GetVersion(version_info=info))
 
     def _get_agents(self, _):

@@ -8,7 +8,7 @@ import pytest
 from mesos_py.cli.copying import sweeps
 from mesos_py.cli.copying.copier import selected
 from mesos_py.cli.copying.operands import parse_source
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import Unavailable
 from mesos_py.model.sandbox_archive import PREFIX, Kind, Record
 from mesos_py.v1.types_pb2 import Task
 from tests.unit.mesos_py.cli import fake_master as fake
@@ -132,19 +132,15 @@ def test_unfinished_file_leaves_the_old_one_intact(cp, last, code):
     assert (cp(file()[:-1] + last, "old").code, contents()) == (code, {"old": "old"})
 
 
-@pytest.mark.parametrize(
-    ("error", "message"),
-    [(Unavailable("agent lost"), "agent lost"), (InvalidValue("path", PREFIX, "bad"), "too old")],
-)
-def test_failed_stream_is_reported_and_not_resumed(cp, master, error, message):
+def test_failed_stream_is_reported_and_not_resumed(cp, master):
     def fail(at):
         if at:
-            raise error
+            raise Unavailable("agent lost")
 
     master.chunk, master.before_chunk = len(file()[0].encode()), fail
     ended = cp(file(), "old")
     assert (ended.code, len(master.reads), contents()) == (1, 1, {"old": "old"})
-    assert message in ended.err
+    assert "agent lost" in ended.err
 
 
 def test_copy_back_drops_whatever_the_agent_sends_beside_the_outputs():

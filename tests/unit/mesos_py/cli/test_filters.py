@@ -13,7 +13,7 @@ def test_tasks_asks_for_active_tasks_and_their_agents(master, cli):
     assert agents.agent_filter.agent_ids == [f"{CLUSTER}-S0"]
 
 
-def test_kill_searches_for_its_task_and_copes_with_a_master_that_returns_all(master, cli):
+def test_kill_searches_for_its_task_and_selects_among_the_results(master, cli):
     master.tasks = [task("first"), task("second")]
     assert cli("kill", "sec").out == "killing task second\n"
     assert master.calls[0].get_tasks.search == "sec"

@@ -407,22 +407,22 @@ def test_oom_kill_is_reported_even_if_the_shell_survives_it():
 
 @pytest.mark.parametrize("ran", [False, True])
 @pytest.mark.parametrize(
-    ("source", "message", "dropped"),
+    ("source", "not_on_agent", "dropped"),
     [
-        (TaskStatus.SOURCE_AGENT, "Task unknown to the agent", True),
-        (TaskStatus.SOURCE_MASTER, "reconciliation: its agent does not have it", True),
-        (TaskStatus.SOURCE_MASTER, "reconciliation: its agent is unreachable", False),
+        (TaskStatus.SOURCE_AGENT, False, True),
+        (TaskStatus.SOURCE_MASTER, True, True),
+        (TaskStatus.SOURCE_MASTER, False, False),
     ],
 )
 def test_only_a_launch_that_never_arrived_is_repeated_without_using_a_retry(
-    source, message, dropped, ran
+    source, not_on_agent, dropped, ran
 ):
     work = job()
     (task_id,) = launch(work)
     if ran:
         deliver(work, status(task_id, TASK_RUNNING))
-    lost = status(task_id, TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=message)
-    lost.source = source
+    lost = status(task_id, TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION)
+    lost.source, lost.not_on_agent = source, not_on_agent
     assert deliver(work, lost).again == (dropped and not ran)
 
 

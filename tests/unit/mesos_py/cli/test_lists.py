@@ -14,6 +14,7 @@ from mesos_py.v1.types_pb2 import (
     TASK_STARTING,
     TaskStatus,
 )
+from mesos_py.version import VERSION
 from tests.unit.mesos_py.cli import fake_master as fake
 
 pytestmark = pytest.mark.long
@@ -244,7 +245,7 @@ def test_agent_json_row_contains_all_fields(master, cli):
             "drain": None,
             "problems": {},
             "devices": [],
-            "version": "0.1.0",
+            "version": VERSION,
             "policy": None,
             "attributes": {"rack": "a"},
             "image_runtimes": None,

@@ -74,13 +74,19 @@ def test_drain_sends_its_deadline(master, agent, cli, words, seconds):
     assert (order.HasField("deadline"), order.deadline.seconds) == (True, seconds)
 
 
-@pytest.mark.parametrize(
-    ("words", "error"),
-    [("--force", "cannot be combined with --force"), ("", "needs a master of release 0.4.0")],
-)
-def test_drain_refuses_a_deadline_that_would_be_ignored(master, agent, cli, words, error):
-    ended = cli("drain", "host0", "--deadline", "2m", *words.split())
-    assert (ended.code, f"deadline: '2m': {error}" in ended.err) == (2, True)
+def test_drain_refuses_a_deadline_together_with_force(master, agent, cli):
+    ended = cli("drain", "host0", "--deadline", "2m", "--force")
+    assert (ended.code, "deadline: '2m': cannot be combined with --force" in ended.err) == (2, True)
+    assert not agent.HasField("drain_info")
+
+
+@pytest.mark.parametrize("command", ["drain", "maintenance start"])
+def test_master_below_the_version_floor_gets_no_deadline(master, agent, cli, command):
+    master.version = "0.0.1"
+    master.schedule.windows.add().machine_ids.add(hostname="host0")
+    ended = cli(*command.split(), "host0")
+    assert (ended.code, "runs 0.0.1, but the oldest supported is" in ended.err) == (1, True)
+    assert not any(each.HasField("start_maintenance") for each in master.calls)
     assert not agent.HasField("drain_info")
 
 

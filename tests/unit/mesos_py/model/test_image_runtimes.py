@@ -35,5 +35,5 @@ def test_constraint_allows_exactly_the_agents_that_accept_the_task(container, na
     assert allows(container, info) == (problem is None)
 
 
-def test_constraint_allows_an_agent_of_an_earlier_release():
+def test_constraint_allows_an_agent_that_advertises_no_runtimes():
     assert all(allows(each, AgentInfo()) for each in CONTAINERS)

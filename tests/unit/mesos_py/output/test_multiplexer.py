@@ -10,7 +10,7 @@ from agent.api.files import FileService
 from agent.core.state.records import SandboxLocation
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
-from mesos_py.errors import InvalidValue, NotLeader, Refused, Unavailable, UnsupportedProtocol
+from mesos_py.errors import InvalidValue, NotLeader, Refused, Unavailable
 from mesos_py.output import multiplexer
 from mesos_py.output.copies import Gap
 from mesos_py.output.multiplexer import Multiplexer
@@ -45,9 +45,6 @@ class World:
         if (error := next(self.errors, None)) is not None:
             raise error
         return response
-
-    async def read(self, framework_id, task_id, path, *, known):
-        yield b"by ReadLog"
 
     def write(self, task_id, data, mode="ab"):
         (self.directory / task_id).mkdir(exist_ok=True)
@@ -141,11 +138,6 @@ async def test_log_read_errors_are_retried_for_live_tasks_and_raised_for_ended_o
     assert await anext(parts) == b"late"
     await parts.aclose()
     assert world.warnings == ["cannot read output, retrying: no route"]
-
-
-async def test_output_reader_falls_back_to_read_log_if_read_output_is_unsupported(world):
-    world.errors = iter([UnsupportedProtocol("unknown call")])
-    assert await world.parts("t") == [b"by ReadLog"]
 
 
 @pytest.mark.parametrize(

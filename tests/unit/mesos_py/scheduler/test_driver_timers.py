@@ -91,7 +91,7 @@ def test_driver_repeats_reconciliation_for_unanswered_tasks(master, started, mon
         (Event.Error(message="Framework failed over"), Refused),
     ],
 )
-def test_driver_detects_framework_removal_from_the_error_reason_or_legacy_message(
+def test_driver_detects_framework_removal_from_the_error_reason_or_the_mesos_message(
     master, started, error, kind
 ):
     driver = started(Recorder())

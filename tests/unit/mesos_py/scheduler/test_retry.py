@@ -62,12 +62,6 @@ def test_launch_handed_back_by_its_agent_is_repeated_without_retries(state, fiel
         status("FAILED", "AGENT_DRAINING"),
         status("GONE_BY_OPERATOR", "AGENT_DRAINING"),
         status("LOST", "AGENT_REMOVED", machine_down=True),
-        # From a master before 0.5.0.
-        status(
-            "LOST",
-            "AGENT_REMOVED",
-            message="agent removed: shut down: its machine is down for maintenance",
-        ),
     ],
 )
 def test_maintenance_uses_no_retry_and_reruns_no_task_without_retries(update):
@@ -90,8 +84,6 @@ def test_retry_delay_does_not_overflow_after_many_failures():
     [
         status("LOST", "RECONCILIATION", not_on_agent=True, message="reworded"),
         status("GONE", "RECONCILIATION", not_on_agent=True),
-        # From a master before 0.3.0.
-        status("LOST", "RECONCILIATION", message="reconciliation: its agent does not have it"),
     ],
 )
 def test_task_missing_from_its_agent_costs_no_retry_only_if_it_never_ran(answer):

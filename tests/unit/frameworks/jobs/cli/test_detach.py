@@ -60,21 +60,21 @@ def test_scheduling_options_become_job_fields(submit):
 
 
 @pytest.mark.parametrize(
-    ("reason", "limit", "expected"),
+    ("lacks_cpus", "limit", "expected"),
     [
-        ("less than 1 cpus free", "10m", "no room is free (REASON), but the job may start now by"),
-        ("less than 1 cpus free", "1h", "waiting: REASON; --time-limit 10m may start it now"),
-        ("less than 9 cpus in total", "10m", "waiting: REASON\n"),
-        ("less than 32 MB of mem free", "1h", "waiting: REASON\n"),
+        (True, "10m", "no room is free (REASON), but the job may start now by"),
+        (True, "1h", "waiting: REASON; --time-limit 10m may start it now"),
+        (False, "10m", "waiting: REASON\n"),
+        (False, "1h", "waiting: REASON\n"),
     ],
 )
-def test_released_masters_text_tells_a_job_whether_pausing_can_help(
-    cli, monkeypatch, reason, limit, expected
+def test_waiting_job_is_told_whether_borrowing_cpus_can_help(
+    cli, monkeypatch, lacks_cpus, limit, expected
 ):
-    reply = {"unplaced": 1, "unplaced_reason": reason}
+    reply = {"unplaced": 1, "unplaced_reason": "REASON", "lacks_cpus": lacks_cpus}
     monkeypatch.setattr(dry_run.Unplaced, "_asdict", lambda _: reply)
     ended = cli("run", "--detach", "--time-limit", limit, "true")
-    assert expected.replace("REASON", reason) in ended.err
+    assert expected in ended.err
 
 
 @pytest.mark.parametrize(("reason", "lacks_cpus"), [("busy", True), ("no cpus free", False)])

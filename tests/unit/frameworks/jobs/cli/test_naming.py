@@ -6,8 +6,6 @@ import re
 import pytest
 
 from frameworks.jobs.client import JobClient
-from frameworks.jobs.core.api import resolving
-from frameworks.jobs.core.api.inputs import query_of
 from mesos_py.cli import instances, work
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
@@ -140,7 +138,7 @@ def test_job_commands_change_another_users_submission_only_by_number(lab, cli):
     lab.start(owner="bob")
     for command in ("cancel", "delete", "stop", "hold", "requeue"):
         assert "use its number, 1" in cli("job", command, "sweep").err
-    # As in 0.4.0, `kill` accepts the start of a task's ID.
+    # `kill` accepts the start of a task's ID.
     assert lab.read("sweep") == lab.victim("sweep") == lab.victim("1") == "sweep-1/0"
 
 
@@ -185,15 +183,6 @@ def test_name_shared_with_another_user_is_read_but_not_killed(lab, cli, rival):
     with pytest.raises(Conflict, match=f"use 1 or {rival}"):
         lab.victim("sweep")
     assert cli("job", "cancel", "sweep").code == 0
-
-
-def test_master_without_the_resolver_still_finds_jobs_and_numbers(lab, cli, monkeypatch):
-    monkeypatch.setattr(resolving, "resolve", lambda s, caller, query: query_of(query))
-    lab.start(instances=2)
-    assert lab.live("sweep-1", 1) == "sweep-1/1"
-    assert [cli("job", "status", each).code for each in ("1_1", "sweep-1", "sweep")] == [0, 0, 1]
-    assert "too old" in cli("job", "exec", "1_1", "true").err
-    assert cli("job", "cancel", "sweep-1").code == 0
 
 
 def test_status_says_that_an_index_was_preempted_while_it_waits_and_runs_again(lab, cli):

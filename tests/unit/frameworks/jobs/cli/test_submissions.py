@@ -6,10 +6,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.jobs.client import JobClient
-from frameworks.jobs.core.api import submissions
-from frameworks.jobs.core.api.inputs import query_of
 from frameworks.jobs.core.state import ledger
-from mesos_py.errors import NotFound
 
 
 @pytest.fixture
@@ -19,15 +16,6 @@ def submit(cli):
         return cli("job", "submit", "step.toml", *options)
 
     return run
-
-
-@pytest.fixture
-def old_master(monkeypatch):
-    def handle(scheduler, caller, method, path, query, *_):
-        query_of(query)
-        raise NotFound("route", path)
-
-    monkeypatch.setattr(submissions, "handle", handle)
 
 
 def listed(cli, *arguments):
@@ -145,12 +133,6 @@ def test_detached_run_beyond_the_budget_is_a_plain_job_unless_it_has_dependencie
     assert scheduler.state.jobs[ended.out.strip()].submission is None
     assert "has no submission number" in ended.err
     assert cli("run", "-d", "--after", "1", "true").code == 2
-
-
-def test_old_master_takes_detached_runs_but_no_submissions(cli, submit, old_master):
-    assert [cli("run", "-d", "true").code, cli("job", "status").code] == [0, 0]
-    for ended in (submit(), cli("job", "submissions"), cli("run", "-d", "--after", "1", "true")):
-        assert "too old for submissions" in ended.err
 
 
 def test_status_of_a_long_array_merges_equal_rows_only_in_the_table(cli, submit):

@@ -17,7 +17,7 @@ from agent.os_level.stdin_socket import StdinServer
 from mesos_py.cli.running import stdin
 from mesos_py.cli.running.stdin_buffer import StdinBuffer
 from mesos_py.cli.running.stdio_options import has_data
-from mesos_py.errors import Forbidden, InvalidValue, NotLeader, UnsupportedProtocol
+from mesos_py.errors import Forbidden, InvalidValue, NotLeader
 from mesos_py.v1.transfer_pb2 import InputRequest
 
 KEEP = 300_000
@@ -104,12 +104,12 @@ async def test_retry_after_the_input_was_discarded_fails_without_an_eof(world):
     assert world.servers["retry"].fd >= 0
 
 
-async def test_old_agent_fails_the_run_even_if_the_task_has_already_finished(world):
+async def test_refused_input_fails_the_run_even_if_the_task_has_already_finished(world):
     await world.produce(b"data")
-    world.error = lambda: UnsupportedProtocol("unknown call")
+    world.error = lambda: Forbidden("may not write")
     world.forwarder.on_update("F", "t")
     await world.forwarder.finish()
-    assert world.failures == {"t": "its agent or the master is too old"}
+    assert world.failures == {"t": "may not write"}
     assert world.forwarder.incomplete
 
 

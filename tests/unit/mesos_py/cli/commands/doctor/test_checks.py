@@ -68,8 +68,6 @@ def faults(findings):
     ("given", "expected"),
     [
         (agent(), ""),
-        (agent(agent_info={"task_features": ["terminal", "kill_mode"]}), ""),
-        (agent(agent_info={"task_features": ["terminal"]}), "upgrade warning"),
         (agent(probe(ahead_s=2.9)), ""),
         (agent(probe(ahead_s=4)), "clock warning"),
         (agent(probe(ahead_s=-3600)), "clock problem"),
@@ -92,7 +90,7 @@ def faults(findings):
         (agent(security_policy_current=False), "policy problem"),
         (agent(security_policy_current=None), "policy skipped"),
         (agent(security_policy={"problem": "cannot be cached"}), "policy problem"),
-        (agent(version="0.1.0"), "health skipped, version warning"),
+        (agent(version="0.0.1"), "version problem"),
         (agent(devices=[{"name": "a"}, {"name": "b", "problem": "gone"}]), "devices warning"),
         (agent(version="0.9"), "version warning"),
         (agent(problems=[{"check": "docker"}, {"check": "new"}]), "health problem, health problem"),
@@ -298,3 +296,8 @@ def test_closed_http_port_of_a_standby_is_no_problem_behind_a_firewall(is_relaye
     leader = replace(LEADER, probe=replace(LEADER.probe, is_relayed=is_relayed))
     standby = Master("master m2", Probe.missing(Unknown("no answer"), "timed out"), "1.0")
     assert exit_code(judge(agent(), masters=(leader, standby))) == expected
+
+
+def test_leader_below_the_version_floor_is_a_problem():
+    found = [e for e in judge(masters=(replace(LEADER, version="0.0.1"),)) if e.check == "version"]
+    assert any(e.status == "problem" and "oldest supported" in e.message for e in found)
