@@ -137,7 +137,7 @@ def test_conflicting_or_invalid_submission_target_options_are_rejected():
 def test_submission_target_falls_back_to_environment_variables(monkeypatch):
     for name in ("MESOS_PY_MAPREDUCE_LOCAL", "MESOS_PY_MAPREDUCE_TRACKER", "MESOS_PY_MASTER"):
         monkeypatch.delenv(name, raising=False)
-    assert from_environment(Target()).master == "127.0.0.1:5060,127.0.0.1:5050"
+    assert from_environment(Target()).master == "127.0.0.1:5060"
     monkeypatch.setenv("MESOS_PY_MASTER", "m:1")
     assert from_environment(Target(state="s")) == Target(master="m:1", state="s")
     monkeypatch.setenv("MESOS_PY_MAPREDUCE_TRACKER", "http://t:1")

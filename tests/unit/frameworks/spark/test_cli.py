@@ -77,6 +77,7 @@ def state(tmp_path):
         "executor.cores": "2",
         "executor.memory": "1g",
         "cores.max": "8",
+        "mesos_py.added": "",
     }
     text = format_properties({f"spark.{name}": value for name, value in conf.items()})
     write(directory / "spark-conf/spark-defaults.conf", text)
@@ -132,7 +133,7 @@ def test_properties_have_the_precedence_of_spark_submit(run, tmp_path):
     assert run("submit", *options, "x.py")[0] == expected
 
 
-def test_legacy_spark_mesos_properties_log_a_warning(run, caplog):
+def test_unused_spark_mesos_properties_log_a_warning(run, caplog):
     run("submit", "-c", "spark.mesos.coarse=true", "-c", "spark.mesos.role=a", "x.py")
     assert caplog.messages == ["property has no effect name=spark.mesos.coarse"]
 

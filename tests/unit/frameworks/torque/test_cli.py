@@ -19,7 +19,7 @@ def served(monkeypatch):
 @pytest.mark.parametrize(
     ("words", "environment", "master"),
     [
-        ((), {}, "127.0.0.1:5060,127.0.0.1:5050"),
+        ((), {}, "127.0.0.1:5060"),
         ((), {"MESOS_PY_MASTER": "h:1"}, "h:1"),
         ((), {"MESOS_PY_MASTER": "h:1", "MESOS_PY_TORQUE_MASTER": "h:2"}, "h:2"),
         (("--master", "h:3"), {"MESOS_PY_MASTER": "h:1", "MESOS_PY_TORQUE_MASTER": "h:2"}, "h:3"),
