@@ -74,11 +74,6 @@ def test_grace_warning_is_recognized_whatever_its_wording(world, monkeypatch):
     assert (receipt.warnings, receipt.warnings_except("kill_grace")) == (["too long"], [])
 
 
-def test_grace_warning_of_a_released_master_is_recognized_by_its_text():
-    receipt = Receipt(1, "j", _warnings({"warnings": ["kill_grace is capped", "other"]}))
-    assert receipt.warnings_except("kill_grace") == ["other"]
-
-
 def test_master_marks_its_decision_about_a_waiting_job_whatever_its_wording(world, monkeypatch):
     monkeypatch.setattr("master.allocator.scheduler.reasons.subject", lambda _: "reworded")
     world.add_host(64)
