@@ -43,7 +43,6 @@ from agent.core.tasks import (
 )
 from mesos_py.base.clock import Now
 from mesos_py.model.stopping import grace_of
-from mesos_py.model.task_states import MACHINE_DOWN
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -263,8 +262,7 @@ class AgentCore:
         s, kind = self.state, event.type
         if kind == agent_pb2.Event.SHUTDOWN:
             order = event.shutdown
-            machine_down = order.machine_down or order.message.endswith(MACHINE_DOWN)
-            self.on_master_shutdown(order.message, now, machine_down=machine_down)
+            self.on_master_shutdown(order.message, now, machine_down=order.machine_down)
         elif kind == agent_pb2.Event.SIGNAL_TASK:
             command_tasks.send_signal(s, event.signal_task)
         elif kind == agent_pb2.Event.EXTEND_TASK:

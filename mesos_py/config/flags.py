@@ -88,10 +88,6 @@ class Flag(Generic[T]):
     group: str = DEFAULT_GROUP
 
     @property
-    def names(self) -> tuple[str, ...]:
-        return (self.name,)
-
-    @property
     def default_text(self) -> str:
         if self.required:
             return "(required)"

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
-from mesos_py.errors import InvalidValue, Refused
+from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import AgentInfo, TaskInfo
 from mesos_py.version import OLDEST_PEER, is_too_old
 
@@ -42,12 +41,6 @@ def why_too_old(version: str, agent: AgentInfo) -> str:
             "restart the agent when they have ended, as in docs/operations/upgrade.md"
         )
     return ""
-
-
-def require_support(agents: Sequence[AgentInfo], option: str, feature: str) -> None:
-    """Raise Refused if all agents lack a feature, which an older master would not notice."""
-    if agents and all(feature not in each.task_features for each in agents):
-        raise Refused(f"the agents are too old for {option}; upgrade the cluster")
 
 
 def check_features(task: TaskInfo) -> None:

@@ -106,16 +106,16 @@ def check_user(field: str, user: str) -> str:
     return user
 
 
-def default_master(defaults: Defaults | None = None, fallback: str = LOCAL_MASTER) -> str:
-    """Return MESOS_PY_MASTER, or else the identity's master, or else `fallback`.
+def default_master(defaults: Defaults | None = None) -> str:
+    """Return MESOS_PY_MASTER, or else the identity's master, or else the local master.
 
     Without `defaults`, the identity in MESOS_PY_IDENTITY is used. Raises InvalidValue.
     """
     if given := os.environ.get(MASTER_VARIABLE):
         return textfiles.expand_file_uri(MASTER_VARIABLE, given)
     if defaults is None:
-        lookup.find(os.environ)  # Report a failed login, instead of trying `fallback`.
-    return (defaults or Defaults.from_environment()).master or fallback
+        lookup.find(os.environ)  # Report a failed login, instead of trying the local master.
+    return (defaults or Defaults.from_environment()).master or LOCAL_MASTER
 
 
 def default_role() -> str:

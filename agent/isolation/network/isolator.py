@@ -18,13 +18,6 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
-try:
-    import pyroute2  # noqa: F401
-except ModuleNotFoundError:
-    raise ModuleNotFoundError(
-        "the network isolator requires: pip install 'mesos-py[network]'"
-    ) from None
-
 from agent.isolation.base import (
     NETWORKS,
     NOTHING,

@@ -22,7 +22,7 @@ _OWN_OPTIONS: Final = {
 
 def parse_master_flags(items: Sequence[str]) -> MasterFlags:
     """Parse NAME=VALUE items, ignoring the environment. Raises InvalidValue."""
-    known = {name: each for each in config.flags_of(MasterFlags) for name in each.names}
+    known = {each.name: each for each in config.flags_of(MasterFlags)}
     values: dict[str, str] = {}
     for item in items:
         name, equals, value = item.partition("=")

@@ -84,7 +84,7 @@ def test_environment_is_rebuilt_when_its_interpreter_is_gone(tmp_path, step):
     assert step(make_project(tmp_path / "b")).stdout == "first 1\n"
 
 
-@pytest.mark.parametrize("line", [None, "mesos-py[futures]==0.4.0", "mesos-py @ file:///gone"])
+@pytest.mark.parametrize("line", [None, "mesos-py[futures]==9.9.9", "mesos-py @ file:///gone"])
 def test_clients_own_copy_of_mesos_py_is_left_out(tmp_path, step, line):
     root = make_project(tmp_path / "a", file="requirements.txt")
     if line:

@@ -38,7 +38,7 @@ async def test_only_the_owner_reads_a_task_from_the_history(tmp_path):
             await assert_denied(agent_pb2_grpc.AgentHistoryStub(channel).ReadHistory(AgentQuery()))
             files = agent_pb2_grpc.AgentFilesStub(channel)
             await assert_denied(files.ListFiles(request, metadata=[NAMES_SANDBOX]))
-        # An older master relays the field without the metadata.
+        # Even an administrator needs the metadata.
         async with rpc.open_channel(address, cluster.identity("admin")) as channel:
             await assert_denied(agent_pb2_grpc.AgentFilesStub(channel).ListFiles(request))
 

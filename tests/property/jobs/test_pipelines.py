@@ -44,7 +44,7 @@ def wait_only_while_busy(original, s, job, run):
     return next((str(each) for each in parents.problems(s, job) if each.is_busy), "")
 
 
-# The check that must fail, and a function to wrap. Each restores a behaviour of release 0.3.0.
+# The check that must fail, and a function to wrap. Each introduces one fault.
 MUTATIONS = [
     ("parent-finished", parents, "hold", lambda *_: ""),
     ("parent-succeeded", parents, "hold", wait_only_while_busy),

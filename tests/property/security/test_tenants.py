@@ -316,7 +316,7 @@ def test_jobs_stay_isolated_and_the_administrator_can_always_delete_them(seed, c
 
 
 def let_subscriptions_replace_the_user(monkeypatch):
-    """Restore the behaviour of 0.2.0, in which containers followed their framework's record."""
+    """Introduce a fault: containers follow their framework's record."""
 
     def framework(state, info):
         known = state.frameworks.setdefault(info.id.value, records.Framework(info))

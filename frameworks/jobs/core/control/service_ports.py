@@ -89,8 +89,8 @@ def check(s: State, job: Job, version: Version, pending: Iterable[Version] = ())
     if not (wanted := _labelled(version).union(_named(version)) - {0}):
         return []
     own, bound = () if job.deleting else _holders(job), _only_bound(version)
-    # Allow the ports that the job already has. Earlier mesos-py releases let owners share a port,
-    # and their jobs must remain editable.
+    # Allow the ports that the job already has. Stored jobs of two owners may share a port, and
+    # they must remain editable.
     kept = {number for each in own for number in _held(each) - (_only_bound(each) - bound)}
     jobs = (each for each in s.jobs.values() if each is not job and not each.deleting)
     shared: set[int] = set()

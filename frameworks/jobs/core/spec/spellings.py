@@ -2,9 +2,8 @@
 
     clean({"instances": "4", "timeout": "30min"})  # {"instances": 4, "timeout": "30m"}
 
-Only normalized values are stored, so earlier mesos-py releases can still read stored definitions. A
-value that is already normalized, or that has no clear meaning, is returned as it is, and
-`parse_job` then accepts or refuses it.
+Only normalized values are stored. A value that is already normalized, or that has no clear meaning,
+is returned as it is, and `parse_job` then accepts or refuses it.
 """
 
 from __future__ import annotations

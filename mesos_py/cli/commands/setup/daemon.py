@@ -76,12 +76,11 @@ class Daemon(Service):
         self, defaults: Mapping[str, Any], assignments: Sequence[str], managed: Collection[str]
     ) -> None:
         """Apply --set to the stored settings, and fill in defaults. Raises InvalidValue."""
-        known = {name: each for each in config.flags_of(self._flags_class) for name in each.names}
+        known = {each.name for each in config.flags_of(self._flags_class)}
         old_work_dir = self.work_dir
         for assignment in assignments:
             name, equals, value = assignment.partition("=")
             name = name.strip().removeprefix("--").replace("_", "-")
-            name = known[name].name if name in known else name
             if not equals:
                 raise InvalidValue("--set", assignment, "must be FLAG=VALUE")
             if name in (*managed, "security-dir", "hostname"):

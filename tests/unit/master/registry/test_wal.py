@@ -47,7 +47,7 @@ async def test_crash_keeps_every_commit_unless_a_backup_is_copied_back(
             assert (restored / f"{NAME}-wal.foreign").exists()
 
 
-async def test_unstamped_wal_of_an_older_release_is_replayed(tmp_path):
+async def test_unstamped_wal_is_replayed(tmp_path):
     async with term(live := tmp_path / "live"):
         pass
     with contextlib.closing(sqlite3.connect(live / NAME, isolation_level=None)) as db:

@@ -20,6 +20,7 @@ from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
 from mesos_py.v1.operator_pb2 import Call
+from mesos_py.version import VERSION
 from tests.kit.denials import caller_without
 from tests.kit.master import calendar
 from tests.kit.master.operator_service import Scene, named
@@ -104,7 +105,7 @@ async def test_doctor_reports_a_long_idle_booking_with_the_tasks_that_it_waits_f
     queue = await queue_for(lab)
     texts = queue_text.idle_bookings(queue_text.fetch(SimpleNamespace(queue=lambda: queue)))
 
-    findings = checks.check_cluster(facts.Cluster(idle_bookings=texts), "0.5.0", 0)
+    findings = checks.check_cluster(facts.Cluster(idle_bookings=texts), VERSION, 0)
 
     [message] = [each.message for each in findings if each.check == "queue"]
     assert message.startswith("1 CPU kept idle for 2 h")

@@ -167,7 +167,7 @@ def _by_daemon(assignments: Sequence[str]) -> dict[str, list[str]]:
         kind, _, name = key.replace("_", "-").partition(".")
         if kind not in KINDS or not equals:
             raise InvalidValue("--set", each, "must be master.FLAG=VALUE or agent.FLAG=VALUE")
-        if not any(name in flag.names for flag in flags_of(flags_class(kind))):
+        if not any(name == flag.name for flag in flags_of(flags_class(kind))):
             raise InvalidValue("--set", key, f"is not a flag of `mesos-py {kind}`")
         found[kind].append(f"{name}={value}")
     return found

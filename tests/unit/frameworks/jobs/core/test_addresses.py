@@ -131,7 +131,7 @@ def test_jobs_whose_hashes_clash_keep_distinct_addresses_after_a_failover(monkey
     assert [world.address(name) for name in "bc"] == ["248.0.0.11:10001", "248.0.0.12:10002"]
 
 
-def test_client_that_an_older_master_launched_is_not_restarted_for_the_address(world, monkeypatch):
+def test_client_that_started_without_addresses_is_not_restarted_for_the_address(world, monkeypatch):
     with monkeypatch.context() as older:
         older.setattr(inputs, "ADDRESSES", "unknown")
         world.deploy(CLIENT)

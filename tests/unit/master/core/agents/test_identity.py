@@ -144,7 +144,7 @@ def test_majority_of_foreign_agents_makes_the_registry_suspect(world):
     assert "it belongs to cluster m0, but agent second" in world.identity.warning
 
 
-def test_agent_of_an_older_release_is_admitted_and_gets_no_new_event(world):
+def test_agent_without_a_position_is_admitted_and_gets_no_new_event(world):
     agent = Visitor(world, "old", None)
     world.run_for(5)
 

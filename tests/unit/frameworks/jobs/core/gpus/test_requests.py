@@ -90,7 +90,7 @@ def test_listing_names_a_holder_only_to_callers_that_may_see_the_work(world):
 
 def test_job_gets_the_current_default_memory_only_when_its_tasks_change(world):
     job = {"name": "web", "type": "service", "command": "v1", "cpus": 2}
-    # Without agents, the stored definition has no `mem`, like those of earlier releases.
+    # Without agents, the stored definition has no `mem`.
     world.apply(job)
     world.add_gpu_host(1, "cpus:16;mem:65536")
     assert not world.apply(job)["changed"]
