@@ -81,6 +81,10 @@ their help texts. [Monitoring](../operations/monitoring.md#prometheus) covers sc
 Names that end in `_total` are counters, and all others are gauges. Labels are in braces. Counters
 without labels start at zero; most series with labels appear with their first event.
 
+On a secure cluster, reading metrics needs an identity that was issued with `--metrics` or
+`--admin`. Such an identity gets every series. Any other identity gets status 403. If you write ACLs
+yourself, see [which actions control metrics](security/access-control.md#actions).
+
 ## Both daemons
 
 The prefix is `mesos_py_master_` or `mesos_py_agent_`.
@@ -95,15 +99,14 @@ MapReduce tracker has `mesos_py_mapreduce_build_info`.
 ### Security
 
 A daemon exports its certificate's expiry time only if the daemon uses TLS. It also logs a warning
-during the certificate's last 30 days. See also
+when the certificate [expires soon](security/certificates.md#expiry-warnings). See also
 [policy versions](security/policy.md#versions).
 
 {_table(_security_metrics())}
 
 ## Master
 
-The prefix is `mesos_py_master_`. A caller gets only the series of the roles and frameworks that it
-may view, unless its identity was issued with `--metrics`.
+The prefix is `mesos_py_master_`.
 
 ### Process
 
