@@ -108,9 +108,6 @@ nav:
           - operations/upgrade.md
           - operations/backup.md
           - operations/lost-registry.md
-      - Migrate:
-          - operations/migrating-from-mesos.md
-          - operations/marathon-clients.md
   - Concepts:
       - concepts/index.md
       - concepts/overview.md
@@ -207,22 +204,11 @@ nav:
           - reference/engines/dask.md
           - reference/engines/mpi.md
           - reference/engines/slurm.md
-          - reference/engines/torque.md
-          - reference/engines/flow.md
-          - reference/engines/frozen.md
-          - reference/engines/mapreduce.md
-          - reference/engines/rdd.md
-          - reference/engines/webfarm.md
       - HTTP and gRPC:
           - reference/jobs-api.md
           - reference/submissions-api.md
           - reference/http-api.md
           - reference/protocol-limits.md
-      - Mesos and Marathon:
-          - reference/mesos-differences.md
-          - reference/v0-protocol.md
-          - reference/job-import.md
-          - reference/marathon-api.md
       - Python:
           - reference/python-api.md
           - reference/sdk/schedulers.md
@@ -236,8 +222,6 @@ nav:
           - reference/api/dask.md
           - reference/api/plugins.md
           - reference/api/testing.md
-          - reference/api/mapreduce.md
-          - reference/api/rdd.md
   - Benchmarks:
       - benchmarks/index.md
       - benchmarks/scale.md
@@ -250,7 +234,23 @@ nav:
       - benchmarks/isolation.md
       - benchmarks/security.md
       - benchmarks/published.md
-  - Internals:
+  - Migration from Mesos:
+      - operations/migrating-from-mesos.md
+      - operations/marathon-clients.md
+      - reference/mesos-differences.md
+      - reference/job-import.md
+      - reference/marathon-api.md
+      - reference/v0-protocol.md
+  - Frozen engines:
+      - reference/engines/frozen.md
+      - reference/engines/mapreduce.md
+      - reference/api/mapreduce.md
+      - reference/engines/rdd.md
+      - reference/api/rdd.md
+      - reference/engines/webfarm.md
+      - reference/engines/flow.md
+      - reference/engines/torque.md
+  - For contributors:
       - internals/index.md
       - internals/architecture.md
       - internals/allocator.md

@@ -15,7 +15,11 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.rglob("*.md"))
 # These list the pages of their own sections.
-INDEXES = {*DOCS.rglob("index.md"), DOCS / "reference/python-api.md"}
+INDEXES = {
+    *DOCS.rglob("index.md"),
+    DOCS / "reference/python-api.md",
+    DOCS / "reference/engines/frozen.md",
+}
 GUIDES = [p for p in PAGES if p.parent in (DOCS / "guides", DOCS / "operations", DOCS / "sdk")]
 
 
