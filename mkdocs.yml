@@ -170,7 +170,6 @@ nav:
           - reference/cluster/sizing.md
           - reference/cluster/capacity.md
           - reference/cluster/compiled-master.md
-          - reference/upgrade-notes.md
           - reference/stability.md
       - Isolation and containers:
           - reference/cluster/isolation.md

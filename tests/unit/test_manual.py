@@ -40,6 +40,13 @@ def test_sidebar_lists_every_page_once():
     assert sorted(DOCS / name for name in listed) == PAGES
 
 
+def test_only_the_upgrade_page_names_a_release():
+    allowed = {DOCS / "operations/upgrade.md", DOCS / "internals/releasing.md"}
+    release = re.compile(r"(?<![\d.])(?<!cdiVersion: )0\.[1-9]\.0(?!\d)")
+    pages = [ROOT / "README.md", *(page for page in PAGES if page not in allowed)]
+    assert [page for page in pages if release.search(page.read_text())] == []
+
+
 @pytest.mark.parametrize("guide", sorted(set(GUIDES) - INDEXES), ids=lambda page: page.stem)
 def test_guide_shows_a_command_and_has_at_most_five_caveats(guide):
     steps, _, caveats = guide.read_text().partition("\n## Caveats\n")

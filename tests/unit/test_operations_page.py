@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[2]
 NAMES = {
     "operations": "install manual-install zookeeper security tenants upgrade backup lost-registry "
     "maintenance troubleshooting",
-    "reference": "scheduling/reservations security/certificates security/rollout upgrade-notes",
+    "reference": "scheduling/reservations security/certificates security/rollout",
     "reference/cluster": "setup zookeeper compose backups registry-recovery maintenance doctor "
     "troubleshooting",
 }
