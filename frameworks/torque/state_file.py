@@ -12,8 +12,7 @@ from mesos_py import MesosPyError
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.formats import FORMAT_KEY, pop_format
 
-# Format 2 adds the node fields `reserved` and `deadline_s`. The file is written in format 2 only
-# while some node uses one of these fields.
+# Format 1 lacks the node fields `reserved` and `deadline_s`, whose defaults apply.
 FORMAT: Final = 2
 
 
@@ -52,15 +51,11 @@ class WrapperState:
 
     def save(self) -> None:
         """Write the state atomically. On OSError, the previous file is left intact."""
-        nodes = [asdict(entry) for entry in self.nodes.values()]
-        plain = all(e.reserved == NOTHING and e.deadline_s is None for e in self.nodes.values())
-        for node in nodes if plain else ():
-            del node["reserved"], node["deadline_s"]
         content = {
-            FORMAT_KEY: 1 if plain else FORMAT,
+            FORMAT_KEY: FORMAT,
             "framework_id": self.framework_id,
             "last": self.last,
-            "nodes": nodes,
+            "nodes": [asdict(entry) for entry in self.nodes.values()],
         }
         write_atomically(self.path, json.dumps(content, indent=1) + "\n")
 

@@ -64,7 +64,8 @@ def record(version: str) -> None:
     pages = [
         path
         for path in SOURCE.glob("docs/**/*.md")
-        if path.name != "upgrade-notes.md" and not path.is_relative_to(SOURCE / "docs/internals")
+        if not path.name.startswith("upgrade")
+        and not path.is_relative_to(SOURCE / "docs/internals")
     ]
     manual = "\n".join(path.read_text() for path in pages)
     words = set(re.findall(r"[\w-]+", manual)) | set(re.findall(r"[\w.]*\w", manual))

@@ -1,4 +1,5 @@
 import math
+from types import SimpleNamespace
 
 import pytest
 
@@ -134,12 +135,16 @@ def test_agent_assignment_varies_among_equally_ranked_frameworks():
     assert got_big == {"f", "g"}
 
 
+# A view that fails on any question about agents or frameworks. Every cycle lists the CPU loans.
+ONLY_LOANS = SimpleNamespace(paused=tuple)
+
+
 def test_allocation_cycle_without_events_does_not_read_the_cluster():
     h = harness()
     h.agent("a")
     h.framework("f")
     h.cycle()
-    assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
+    assert h.allocator.allocate(ONLY_LOANS, h.now_s) == []
 
 
 def test_allocator_schedules_no_wake_up_without_an_active_decline_filter():
@@ -161,7 +166,7 @@ def test_revive_followed_by_suppress_does_not_trigger_allocation_work():
     assert h.cycle() == []
     h.revive("f")
     h.suppress("f")
-    assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
+    assert h.allocator.allocate(ONLY_LOANS, h.now_s) == []
 
 
 def test_revive_yields_an_offer_even_as_another_frameworks_decline_filter_expires():
