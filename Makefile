@@ -76,7 +76,7 @@ test: setup ## run lint, types, the in-process tests and a smoke test of each RE
 test-system: setup-for-tests ## run the other tests of CI; installs Debian packages, so it needs root
 	@tools/test.sh test-system $(PYTEST_ARGS)
 
-test-frozen: setup-with-spark ## run only the tests of the frozen engines, such as MapReduce
+test-frozen: setup-with-spark ## run all tests of the frozen engines, such as MapReduce
 	@tools/test.sh test-frozen $(PYTEST_ARGS)
 
 release-check: setup ## run all that CI omits, resuming this commit's last run; needs root and takes hours

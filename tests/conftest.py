@@ -25,10 +25,7 @@ CI = os.environ.get("CI") == "true"
 # Parallel runs start with these, so that no worker is left with a slow file at the end.
 SLOW_DIRECTORIES = (
     "tests/system/",
-    *(
-        f"tests/integration/{name}/"
-        for name in ("mapreduce", "mpi", "rdd", "spark", "upgrade", "webfarm")
-    ),
+    *(f"tests/integration/{name}/" for name in ("mpi", "spark", "upgrade")),
 )
 
 # Tests send these signals to child processes, which would inherit SIG_IGN from a background shell
@@ -108,6 +105,9 @@ def pytest_pycollect_makeitem():
 @pytest.hookimpl(tryfirst=True)  # before -m deselects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run slow directories first, and deselect the tests of other targets and transports."""
+    for item in items:
+        if targets.is_left_to_the_release_check(item.nodeid):
+            item.add_marker(pytest.mark.extended)
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: not item.nodeid.startswith(SLOW_DIRECTORIES))
     if transports.is_http():

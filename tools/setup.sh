@@ -130,7 +130,7 @@ install_for_tasks() {
     say "installing $* into $target"
     "$DEBIAN_PYTHON" -m venv --without-pip "$target" &&
         "$VENV/bin/python" -m pip --disable-pip-version-check --python "$target/bin/python" \
-            install -qq "$@" && return 0
+            install -qq --no-compile "$@" && return 0
     rm -rf "$target"
     [ "${CI:-}" != true ] || die "cannot install $*, which tests need"
 }
@@ -145,6 +145,13 @@ install_from_conda_forge() {
     rm -rf ".cache/$1"
     [ "${CI:-}" != true ] || die "$1, which tests need, cannot be installed"
     say "$1 cannot be installed; its tests will skip"
+}
+
+install_programs() {
+    install_from_conda_forge traefik "=$TRAEFIK_VERSION"
+    install_from_conda_forge conda
+    install_from_conda_forge uv
+    install_from_conda_forge redis-server
 }
 
 # --- Python ------------------------------------------------------------------------------------
@@ -279,21 +286,28 @@ main() {
         say "ready after $((SECONDS - started)) s"
     fi
     compile_sources &
-    [[ ${1:-} != --with-* ]] || install_spark
+    # Each of these installers uses one core, and spends part of its time downloading.
+    local installers=() pid failed=0
+    if [[ ${1:-} = --with-* ]]; then
+        install_spark &
+        installers+=($!)
+    fi
+    if [ "${1:-}" = --with-test-packages ]; then
+        install_programs &
+        installers+=($!)
+    fi
     if [ "${#packages[@]}" -gt 0 ]; then
         install_test_packages "${packages[@]}"
         install_pymesos
     fi
     if [ "${1:-}" = --with-test-packages ]; then
-        install_from_conda_forge traefik "=$TRAEFIK_VERSION"
-        install_from_conda_forge conda
-        install_from_conda_forge uv
-        install_from_conda_forge redis-server
         install_for_tasks jupyter "jupyterlab==$JUPYTER_VERSION"
         install_for_tasks tensorboard "tensorboard==$TENSORBOARD_VERSION"
         install_for_tasks web-stack "${WEB_STACK[@]}"
     fi
+    for pid in "${installers[@]}"; do wait "$pid" || failed=1; done
     wait
+    return "$failed"
 }
 
 main "$@"

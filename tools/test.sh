@@ -8,8 +8,9 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 python=(.venv/bin/python)
 case "${1:-}" in
-    test | test-system) profile=ci selection=(--target "$1") ;;
-    test-frozen) profile=ci selection=(-m 'not extended') ;;
+    test) profile=ci selection=(--target test) ;;
+    test-system) profile=ci selection=(--target test-system -p tests.kit.folder_times) ;;
+    test-frozen) profile=ci selection=() ;;
     test-fast) profile=fast selection=(--target test) ;;
     test-full) profile=full selection=() ;;
     test-extended) profile=full selection=(--exec-daemons -m 'extended or hypothesis') ;;
@@ -178,7 +179,7 @@ run_test_system() {
     # In a fresh clone, `make test` had no PySpark to check its callers against.
     start make_step types
     start step versions tools/check_versions.sh --quick
-    start suite unit -o tmp_path_retention_policy=failed tests/{unit,property,compat}
+    start_parts unit 2 tests/{unit,property,compat}
     build_archive 0
     make_step compile
     process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"

@@ -37,6 +37,7 @@ def run_dask(cluster, directory):
         assert client.submit(sum, [1, 2]).result(LIMIT_S) == 3
 
 
+@pytest.mark.extended_except("run_dask")
 @pytest.mark.parametrize("run", [run_mapreduce, run_rdd, run_dask])
 def test_each_compute_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path, run):
     with Cluster(tmp_path, revocation_grace="1s") as cluster:
@@ -45,6 +46,7 @@ def test_each_compute_engine_gets_its_share_of_a_cluster_filled_by_another_role(
             run(cluster, tmp_path)
 
 
+@pytest.mark.extended
 def test_engine_gets_its_share_from_another_engine_of_the_same_user(tmp_path):
     with Cluster(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:8192;disk:0")

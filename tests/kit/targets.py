@@ -27,11 +27,17 @@ def guards(target):
 
 
 _SMOKE = frozenset(guards("test"))
+_GUARDS = _SMOKE.union(guards("test-system"))
 
 
 def is_frozen(path):
     """Return whether a path or pytest ID belongs to a frozen engine."""
     return _FROZEN.search(path) is not None
+
+
+def is_left_to_the_release_check(test_id):
+    """Return whether a test runs real processes of a frozen engine, and guards no claim."""
+    return is_frozen(test_id) and not test_id.startswith(_IN_PROCESS) and test_id not in _GUARDS
 
 
 def has_no_quick_test(path):
@@ -59,7 +65,7 @@ def left_to_test_system():
         f"real-process tests of {', '.join(CLAIMS['test-system'])}",
         "the other real-process tests of the master, the agent, the commands and the HTTP APIs",
         "the unit and property tests that are slow, or need root or a system package",
-        "the frozen engines, such as MapReduce and the flow scheduler (alone: make test-frozen)",
+        "the frozen engines, such as MapReduce (all of their tests: make test-frozen)",
         "the build of the manual, and the lowest supported versions of the dependencies",
     )
     return [

@@ -56,6 +56,7 @@ def test_service_tutorial_prints_the_documented_output_from_a_wheel_without_extr
     follow("docs/tutorials/service.md", tmp_path, programs_of_a_wheel)
 
 
+@pytest.mark.extended
 def test_commands_tutorial_works_from_a_wheel_without_extras(tmp_path, programs_of_a_wheel):
     follow("docs/tutorials/commands.md", tmp_path, programs_of_a_wheel)
 

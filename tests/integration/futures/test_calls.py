@@ -48,6 +48,7 @@ def test_crash_or_time_limit_fails_only_its_own_call(mesos):
         assert pool.submit(os.fork).result(LIMIT_S) > 0
 
 
+@pytest.mark.extended
 def test_short_calls_do_not_wait_behind_a_long_call_of_their_batch(mesos, gate, monkeypatch):
     # Batch all calls, however slow this machine is.
     monkeypatch.setattr("mesos_py.futures.core.dispatcher.BATCH_S", 1e6)

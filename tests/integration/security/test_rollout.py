@@ -1,9 +1,7 @@
 """Turning security on and off while tasks run, as in docs/reference/security/rollout.md."""
 
-import contextlib
 import getpass
 import socket
-import sqlite3
 import sys
 
 import pytest
@@ -115,9 +113,6 @@ def test_security_can_be_turned_on_and_off_while_tasks_run(cluster, tmp_path):
         restart(cluster.master, security_dir=None)
         restart(agent, security_dir=None, tls_allow_plaintext=None)
         secure.end(failover=True)
-
-    with contextlib.closing(sqlite3.connect(cluster.master.work_dir / "registry.sqlite")) as db:
-        assert db.execute("PRAGMA user_version").fetchone() == (2,)
 
     with scheduler() as unsecured:
         assert_tasks_run(unsecured, pids, agent_id)

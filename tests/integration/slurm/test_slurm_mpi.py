@@ -66,6 +66,7 @@ def test_ranks_form_one_world_with_each_launcher(in_job):
     """) == ["0: 0/3 1: 1/3 2: 2/3", "0/3 1/3 2/3", "[0] 0/1 [1] 1/1"]
 
 
+@pytest.mark.extended_except("mpich")
 def test_hidden_program_fails_with_a_remedy_that_works(in_job):
     assert in_job("""
     echo ./sum > wrapper
@@ -75,6 +76,7 @@ def test_hidden_program_fails_with_a_remedy_that_works(in_job):
     """) == ["1", "0/3 1/3 2/3", "aborted"]
 
 
+@pytest.mark.extended_except("-N2", "$LAUNCHER-False-openmpi")
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("mpi", [MPICH, OPENMPI], ids=lambda mpi: mpi.name)
 @pytest.mark.parametrize(
@@ -115,6 +117,7 @@ def test_launchers_in_a_job_refuse_another_account(
     assert (tmp_path / "out").read_text().count("of 2: 1") == 2, (tmp_path / "err").read_text()
 
 
+@pytest.mark.extended_except("sbatch")
 @pytest.mark.parametrize("mpi", ["mpich", "openmpi"])
 @pytest.mark.parametrize("start", ["sbatch -QW job.sh", "srun bash job.sh", "salloc bash job.sh"])
 def test_launcher_runs_under_a_guard_or_refuses_with_a_remedy_that_works(shell, mpi, start):

@@ -34,6 +34,7 @@ def descendants(mesos, up):
     return [child for pid in roots for child in psutil.Process(pid).children(recursive=True)]
 
 
+@pytest.mark.extended
 def test_spark_and_dask_share_a_secure_cluster_by_weight(mesos, tmp_path):
     env = mesos.env() | {"XDG_STATE_HOME": str(tmp_path / "state")}
 

@@ -111,6 +111,7 @@ def test_sigterm_stops_the_program_and_the_spark_cluster(tmp_path):
         until(lambda: not mesos.operator.frameworks().frameworks and not mesos.strays())
 
 
+@pytest.mark.extended
 def test_spark_job_gets_a_worker_on_a_cluster_filled_by_another_role(tmp_path):
     script = tmp_path / "job.py"
     script.write_text("from pyspark import SparkContext\nprint(SparkContext().range(10).sum())\n")

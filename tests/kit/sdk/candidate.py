@@ -20,7 +20,6 @@ from typing import Any, Final, Self
 
 from mesos_py.election import Contender, Standing, parse_contender
 from mesos_py.v1 import types_pb2 as pb
-from mesos_py.version import VERSION
 from tests.kit.local import END_WITH_THE_TESTS
 from tests.kit.waiting import LIMIT_S, until
 
@@ -33,7 +32,7 @@ def info_of(port: int) -> pb.MasterInfo:
         ip=int.from_bytes(bytes([127, 0, 0, 1]), "little"),
         port=port,
         hostname="here",
-        version=VERSION,
+        version="1.2.3",
         address=pb.Address(hostname="here", ip="127.0.0.1", port=port),
     )
 

@@ -40,6 +40,7 @@ def data():
         yield made
 
 
+@pytest.mark.extended
 def test_postgresql_with_a_connected_client_shuts_down_cleanly_on_a_drain(tmp_path, data, lacking):
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if programs is None:

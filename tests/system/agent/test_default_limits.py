@@ -46,6 +46,7 @@ def test_agents_on_one_host_enforce_limits_that_a_default_task_fits(tmp_path):
         assert ended.out.split() == [b"%d" % default_pids_limit()]
 
 
+@pytest.mark.extended
 def test_task_from_before_the_default_keeps_running_and_can_be_entered(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("a", SIZE, tasks_on_exit="keep", cgroups_root=cgroup_host.ROOT)

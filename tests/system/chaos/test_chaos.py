@@ -31,6 +31,7 @@ def test_without_faults_all_tasks_finish_and_nothing_leaks(tmp_path, masters, zo
 
 
 # With this seed the leader is killed, isolated and paused, and the shared scheduler is cut off.
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [14514])
 def test_round_of_random_faults_violates_no_cluster_invariant(tmp_path, seed):
     output: list[str] = []

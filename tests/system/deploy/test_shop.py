@@ -86,6 +86,7 @@ def cluster(directory):
         yield made
 
 
+@pytest.mark.extended
 def test_shop_loses_no_order_in_an_update_or_a_drain_and_keeps_its_data(cluster):
     shop = shutil.copytree(EXAMPLE, cluster.directory / "shop")
     edit(shop / "lb.toml", "cpus =", f'require.hostname = "{FIRST}"\ncpus =')

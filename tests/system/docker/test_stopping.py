@@ -33,10 +33,12 @@ class TestDocker(StoppingContract):
             assert host.output_at_end(task) == STOPPED
 
 
+@pytest.mark.extended
 class TestTemplateSignals(TemplateContract):
     pass
 
 
+@pytest.mark.extended
 class TestServiceNames(NameContract):
     @pytest.fixture(autouse=True)
     def on_the_network_of_dockerd(self, dockerd):

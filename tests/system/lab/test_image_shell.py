@@ -24,6 +24,7 @@ def openssh_files():
     return {path: Path(path).read_bytes() for path in set(re.findall(r"/[^\s:]+", listing))}
 
 
+@pytest.mark.extended
 def test_shell_in_an_image_keeps_its_path_and_programs_across_an_agent_restart(lab):
     ann, config = lab.ann, {"Env": ["PATH=/opt/conda:/bin:/usr/bin"], "WorkingDir": "/app"}
     with Registry() as registry:

@@ -40,6 +40,7 @@ def test_ssh_scp_and_rsync_work_with_the_variables_and_gpu_of_the_shell(lab):
     assert "runs as ann, not as ben" in ann.run("ssh", "ben@dev.mesos", "true").err
 
 
+@pytest.mark.extended
 def test_tmux_from_ssh_belongs_to_its_own_shell_and_ends_with_it(lab):
     for name in ("one", "two"):
         lab.ann.start_shell(name)
@@ -50,6 +51,7 @@ def test_tmux_from_ssh_belongs_to_its_own_shell_and_ends_with_it(lab):
     assert gone(int(listed[1]))
 
 
+@pytest.mark.extended_except("host")
 @pytest.mark.parametrize("options", [(), ("--own-network",)], ids=["host", "own-network"])
 def test_forward_reaches_a_loopback_port_of_the_own_task_only(lab, options):
     number = lab.ann.start_shell("web", *options)

@@ -169,6 +169,7 @@ def test_leader_exits_cleanly_on_sigterm_while_zookeeper_is_down(masters):
     masters.wait_for_leader(other_than=leader)
 
 
+@pytest.mark.extended
 def test_tasks_survive_a_rolling_zookeeper_restart(tmp_path):
     with Masters(tmp_path, count=2, servers=3) as masters:
         masters.start_agent("a", **BACK_SOON)

@@ -112,6 +112,7 @@ def apply_job(cluster, name, **fields):
         client.request("POST", "/jobs", body={"job": job})
 
 
+@pytest.mark.extended
 def test_master_faults_fire_alerts_and_discovery_survives_a_failover(cluster, monitor, zookeeper):
     assert cluster.doctor() == set()
     assert request(cluster.identity("prometheus"), cluster.http_port, "/flags")[0] == 403
@@ -144,6 +145,7 @@ def test_master_faults_fire_alerts_and_discovery_survives_a_failover(cluster, mo
     monitor.wait_until_quiet()
 
 
+@pytest.mark.extended
 def test_agent_faults_fire_alerts_that_end_after_the_repair(cluster, monitor):
     a = cluster.agents[0]
     a.kill()

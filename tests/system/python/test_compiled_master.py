@@ -57,6 +57,7 @@ def test_default_wheel_runs_the_master_compiled_and_the_sdk_from_source(wheel, s
     assert forbidden.stdout == "function MESOS_PY_COMPILED is 0\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("path", "text", "reason"),
     [
@@ -84,6 +85,7 @@ def test_master_rejects_an_unknown_setting():
     assert "maybe" in ended.stderr
 
 
+@pytest.mark.extended
 def test_host_without_a_compiler_builds_a_pure_wheel_unless_compiling_is_required(tmp_path):
     sources = copy_sources(tmp_path)
     with pytest.raises(subprocess.CalledProcessError):

@@ -25,7 +25,6 @@ from mesos_py.election.zookeeper.detector import ZooKeeperDetector, find_leader
 from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.errors import MasterUnreachable, Refused, Unavailable
 from mesos_py.operator import OperatorClient
-from mesos_py.version import VERSION
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.proxy import Proxy
 from tests.kit.sdk.candidate import Candidate, info_of
@@ -124,7 +123,7 @@ async def test_leader_znode_has_the_json_format_that_mesos_clients_read(zk, path
         "port": 5077,
         "pid": "master@127.0.0.1:5077",
         "hostname": "here",
-        "version": VERSION,
+        "version": "1.2.3",
         "address": {"hostname": "here", "ip": "127.0.0.1", "port": 5077},
         "grpc_port": 5077,  # our extension; other ports are HTTP if enabled
         "capabilities": [{"type": name} for name in ("AGENT_UPDATE", "AGENT_DRAINING", "QUOTA_V2")],

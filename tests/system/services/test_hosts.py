@@ -36,6 +36,7 @@ def nft(host, *words):
     return subprocess.check_output([*enter(host), "nft", *words], text=True)
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not all(each.exists() for each in PROGRAMS), reason="no Redis or Celery")
 def test_celery_example_loses_no_connection_and_outlives_a_crash_of_redis(site):
     stack = Stack(site, **QUICK)
@@ -95,6 +96,7 @@ def test_bridged_service_answers_bridged_and_host_clients_on_every_agent(site):
     site.cli("job", "exec", "web", "--", sys.executable, "-c", FETCH, f"{ip}:8000")
 
 
+@pytest.mark.extended
 def test_bridged_service_answers_again_after_a_flush_on_its_host(site):
     server, client = site.add_agent("--isolation", "network"), site.add_agent()
     inner = {"command": f"{SERVER} 8000", "ports": [{"name": "http", "container": 8000}]}

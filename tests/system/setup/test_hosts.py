@@ -77,6 +77,7 @@ def offer_next_release(lab, archive, scratch):
     release.pack(root, lab["laptop"].root / "home/ops/new" / archive.name)
 
 
+@pytest.mark.extended
 def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tmp_path, archive):
     with Lab(tmp_path, archive, "gpu1", "gpu2", "gpu3") as lab:
         assert lab["gpu1"].attempt("python3 -V").returncode

@@ -147,6 +147,6 @@ def test_unknown_part_and_a_selection_of_tests_are_refused(check, monkeypatch):
 def test_every_test_target_is_in_ci_or_in_the_release_check():
     pattern = r"^(test[\w-]*|[\w-]*mutants|chaos|fresh-seeds):"
     targets = set(re.findall(pattern, (ROOT / "Makefile").read_text(), re.MULTILINE))
-    # test-fast and test-frozen are parts of CI, and test-current is test-vm with test-chroot.
+    # Other targets run the tests of test-fast and test-frozen, and both halves of test-current.
     covered = {"test", "test-system", "test-fast", "test-frozen", "test-current"}
     assert {each.command.split()[1] for each in parts_of("0" * 40)} == targets - covered
