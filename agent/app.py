@@ -141,7 +141,7 @@ def _bind_grpc(
 def _roll_back(work_dir: Path) -> None:
     losses = migrate.losses(work_dir)
     if not migrate.roll_back(work_dir):
-        reason = f"has no migrated checkpoint with a backup {migrate.BACKUP}; nothing was changed"
+        reason = f"is already rolled back, or has no {migrate.BACKUP}; nothing was changed"
         raise InvalidValue("work-dir", str(work_dir), reason)
     for each in losses:
         log.warning("lost by the rollback", what=each)

@@ -337,7 +337,7 @@ def _resource_losses(then: _Contents, now: _Contents) -> Iterator[str]:
             f"{_listed(destroyed)}."
         )
     if old != new:
-        yield f"The reservations and volumes return from {new or 'none'} to {old or 'none'}."
+        yield "The reservations and volumes return to those from before the upgrade."
 
 
 def _listed(items: Collection[object]) -> str:

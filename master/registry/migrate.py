@@ -17,6 +17,7 @@ backup that is taken here, so a new format of job records needs a new registry f
 from __future__ import annotations
 
 import asyncio
+import time
 from pathlib import Path
 from typing import Final
 
@@ -67,6 +68,10 @@ def _back_up(old: Snapshot, path: Path) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         for leftover in path.parent.glob(f".{path.name}.*{file.PARTIAL}"):
             leftover.unlink()
+        if path.exists():
+            # This migration follows a restore. The earlier backup may be the only copy of its data.
+            written = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(path.stat().st_mtime))
+            path.replace(path.with_suffix(f".{written}.backup"))
         file.write(path, encoder.chunks())
     except (OSError, InvalidValue) as error:
         raise Unavailable(

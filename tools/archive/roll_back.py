@@ -21,6 +21,7 @@ from agent.checkpoint import migrate as checkpoints
 from agent.checkpoint.store import NAME as CHECKPOINT
 from frameworks.jobs.core.state import migrate as job_records
 from frameworks.jobs.core.state import store
+from frameworks.jobs.core.state.rewind import HELD
 from master.backup import file, offline
 from master.core.state import registry as keys
 from master.registry import migrate as registries
@@ -33,9 +34,10 @@ from mesos_py.cli.commands.setup.master import ACCOUNT
 from mesos_py.config.textfiles import expand_file_uri
 from mesos_py.election.zookeeper.url import parse_url
 from mesos_py.errors import MesosPyError, shortened
-from mesos_py.v1.registry_pb2 import Agent
+from mesos_py.v1.registry_pb2 import Agent, Cluster
 
 _TIMEOUT_S = 30.0
+_SUBMISSION = f"{store.SUBMISSIONS}record/"
 _SETTINGS = {
     "role policies": (keys.ROLE, keys.WEIGHT),
     "the resource plan": (keys.PLAN,),
@@ -56,13 +58,19 @@ def registry_losses(backup: Snapshot, current: Snapshot) -> Iterator[str]:
     def under(prefix: str) -> set[str]:
         return {key.removeprefix(prefix).split("/")[0] for key in changed if key.startswith(prefix)}
 
-    jobs = [store.JOB + each for each in under(store.JOB)]
-    names = {key: json.loads(new.get(key) or old[key])["name"] for key in jobs}
-    numbers = sorted(map(int, under(f"{store.SUBMISSIONS}record/")))
+    created: list[str] = []
+    undone: list[str] = []
+    submitted = set()
+    for number in sorted(under(_SUBMISSION), key=int):
+        record = json.loads(new.get(key := _SUBMISSION + number) or old[key])
+        submitted.add(record["job_id"])
+        (undone if key in old else created).append(f"submission {number} of {record['user']}")
+    for job_id in sorted(under(store.JOB) - submitted):
+        record = json.loads(new.get(key := store.JOB + job_id) or old[key])
+        (undone if key in old else created).append(record["name"])
     lists = {
-        "jobs created since": sorted(names[key] for key in jobs if key not in old),
-        "later changes and results of jobs": sorted(names[key] for key in jobs if key in old),
-        "later changes and results of submissions": list(map(str, numbers)),
+        "work that was created since": created,
+        "later results, changes, cancellations and deletions of": undone,
         "later drains and deactivations of agents": [
             each for each in sorted(under(keys.AGENT)) if _orders(old, each) != _orders(new, each)
         ],
@@ -81,6 +89,17 @@ def _orders(records: Mapping[str, bytes], agent_id: str) -> object:
     return record.deactivated, record.drain_info, record.gone_time
 
 
+def may_resume_runs(backup: Snapshot, losses: list[str]) -> bool:
+    """Return whether continuing the backup's unfinished runs cannot repeat any work.
+
+    That is so if nothing has changed since the backup, unless an earlier restore has already put
+    runs in doubt: it holds them, or the master has not finished acting on it.
+    """
+    cluster = Cluster.FromString(backup.records.get(keys.CLUSTER, b""))
+    is_rewinding = cluster.awaits_agents or cluster.restoration_id != backup.restoration_id
+    return not (losses or is_rewinding or backup.names(HELD))
+
+
 def _master(daemon: Daemon, *, apply: bool) -> dict[str, object]:
     zk = daemon.settings.get("zk")
     url = parse_url(expand_file_uri("zk", zk), "zk") if zk else None
@@ -96,9 +115,9 @@ def _master(daemon: Daemon, *, apply: bool) -> dict[str, object]:
         source = file.read(opened, str(path))
         losses = list(registry_losses(source.snapshot, current))
         if apply:
-            # If no record has changed, continuing the unfinished runs cannot repeat any work.
             taken_ns = source.header.time.nanoseconds
-            snapshot = with_restoration(source.snapshot, taken_ns, resume_runs=not losses)
+            resume = may_resume_runs(source.snapshot, losses)
+            snapshot = with_restoration(source.snapshot, taken_ns, resume_runs=resume)
             offline.restore(place, source, snapshot, force=True)
     return _report(path, losses)
 

@@ -117,13 +117,17 @@ def absent_agent_message(
     if record is None:
         return None
     info = record.info
-    return op.Response.GetAgents.Agent(
+    message = op.Response.GetAgents.Agent(
         agent_info=info,
         deactivated=record.deactivated,
         drain_info=record.drain_info if record.HasField("drain_info") else None,
         total_resources=info.resources,
         state=state,
     )
+    if (expected := c.expected.get(agent_id)) is not None and expected.refusal:
+        message.version = expected.version
+        message.problems.add(check="version", message=expected.refusal)
+    return message
 
 
 def _running_tasks(c: Cluster, agent: Agent) -> int:

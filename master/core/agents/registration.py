@@ -8,7 +8,7 @@ pending, the registration is an `Admission`; its link may close or be superseded
 from __future__ import annotations
 
 import datetime
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -159,6 +159,8 @@ def _require_recent(c: Cluster, call: agent_pb2.Call.Register, now: Now) -> None
         # would replace tasks that are still running.
         if expected := c.expected.get(call.agent_info.id.value):
             recovery.expect(c, expected.agent_id, expected.info, now)
+            refused = replace(expected, version=shortened(call.version), refusal=shortened(problem))
+            c.expected[expected.agent_id] = refused
         raise Unavailable(problem)
 
 

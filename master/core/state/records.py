@@ -707,6 +707,9 @@ class ExpectedAgent:
 
     agent_id: str
     info: pb.AgentInfo
+    # The agent's version and why it was refused, if it is too old to re-register.
+    version: str = ""
+    refusal: str = ""
 
 
 @dataclass(slots=True)

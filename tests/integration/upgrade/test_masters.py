@@ -90,5 +90,6 @@ def test_master_refuses_an_old_agent_and_neither_kills_nor_repeats_its_task(tmp_
 
         until(lambda: agent.log.count("upgrade it when they have ended") > 1)
         assert output_of(cluster, "run", "echo", "served") == "served\n"
+        assert "is refused: the agent runs release 0.4" in cluster.cli("doctor").out.decode()
         assert agent.alive
         assert not gone(int(pids.read_text()))

@@ -143,7 +143,7 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_pat
 
         assert "add --rollback" in refusal(lab, SETUP)
         assert "also name gpu2" in refusal(lab, f"{SETUP} --rollback gpu1")
-        assert steps(*lab.follow("upgrade.md", "Roll back"))[-1] == "gpu1: roll back the master"
+        assert steps(*lab.follow("upgrade.md", "Roll back"))[0] == "gpu1: roll back the master"
         assert interpreter(lab, "gpu1", "master") == interpreter(lab, "gpu2", "agent") == old
         assert "(ann)" in lab.sh("ops", f"{ANN} run id")
 
@@ -151,7 +151,10 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_pat
         job = 'name="new"\ntype="batch"\ncpus=0.1\nmem=64\ncommand="true"\nkill_mode="main"\n'
         lab.sh("ops", f"cat >new.toml; {ANN} job apply new.toml", input=job)
         rollback = f"{NEXT_SETUP} --rollback --archive mesos-py-*.tar.gz"
-        assert "jobs created since (1): new\n" in refusal(lab, rollback)
+        lab.sh("ops", f"{ANN} run -d --cpus 0.1 --mem 64 'exec tail -f /dev/null'")
+        until(lambda: any(lab[each].attempt("pgrep -x tail").stdout for each in hosts))
+        assert "needs the older --archive" in refusal(lab, f"{NEXT_SETUP} --rollback")
+        assert re.search(r"since \(2\): submission \d+ of ann, new\n", refusal(lab, rollback))
         assert all("-next/" in interpreter(lab, each, "agent") for each in hosts)
 
         backup = "/var/lib/mesos-py/agent/checkpoint.sqlite.before-format-99"
@@ -163,6 +166,7 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_pat
         assert interpreter(lab, "gpu1", "master") == interpreter(lab, "gpu2", "agent") == old
         assert "web" in (status := lab.sh("ops", f"{ANN} job status"))
         assert "new" not in status.split()
+        until(lambda: not any(lab[each].attempt("pgrep -x tail").stdout for each in hosts))
         assert task_pids(lab, *hosts) == tasks
 
 

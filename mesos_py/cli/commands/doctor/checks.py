@@ -43,6 +43,7 @@ MAX_FD_FRACTION: Final = 0.8
 
 _RAISE_LIMIT: Final = "Set LimitNOFILE=65536 or more in the daemon's unit, or raise `ulimit -n`."
 _FREE_DISK: Final = "Free space and inodes on the work directory's file system, or enlarge it."
+_UPGRADE_FIX: Final = "Follow docs/operations/upgrade.md, which has the steps for this version."
 _SEE_LOG: Final = "See the agent's log."
 _EXPIRED: Final = Verdict(
     PROBLEM, "serves an expired certificate", "Follow the fix of the `certificate` check."
@@ -189,7 +190,10 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
                 yield "devices", Verdict(WARNING, f"{device.name}: {device.problem}", fix)
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
-    yield "version", _version(record.version, leader.version)
+    if refusal := next((each for each in record.problems if each.check == "version"), None):
+        yield "version", Verdict(PROBLEM, f"is refused: {refusal.message}", _UPGRADE_FIX)
+    else:
+        yield "version", _version(record.version, leader.version)
     yield from _process(probe, now_s)
     yield "disk", _disk(probe.metrics)
     yield "cgroups", _isolation(probe.metrics)
@@ -256,8 +260,8 @@ def _clock(own: Offset | Unknown, leader: Offset | Unknown) -> Verdict:
 
 def _version(own: str, leader: str) -> Verdict:
     if is_too_old(own):
-        fix = "Follow the upgrade notes, which have the steps for this version."
-        return Verdict(PROBLEM, f"runs {own}, but the oldest supported is {OLDEST_PEER}", fix)
+        text = f"runs {own}, but the oldest supported is {OLDEST_PEER}"
+        return Verdict(PROBLEM, text, _UPGRADE_FIX)
     if not own or not leader:
         return Verdict(SKIPPED, "the leader's version is unknown" if own else "it is unknown")
     if own != leader:

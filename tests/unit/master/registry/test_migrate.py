@@ -115,6 +115,7 @@ async def test_restoring_the_backup_returns_the_old_format_until_a_master_leads(
     assert (stored.format, stored.records) == (8, backup.records)
     claimed = await MigratedStorage(OnFake(world), tmp_path).claim()
     assert (claimed.format, claimed.records.keys()) == (FORMAT, {*KEPT, "restoration"})
+    assert len(list(tmp_path.glob("registry.before-format-*.backup"))) == 2
 
 
 def test_backup_of_a_newer_registry_is_refused():

@@ -141,6 +141,11 @@ def command(
         logins = Logins(directory, plan, split(groups), split(login_hosts))
         _show(plan, request)
         rollout = Rollout(request, plan, inventory, admin)
+        if rollback and not rollout.changes_release:
+            if archive is None:
+                reason = f"needs the older --archive, because the hosts run {wanted.name}"
+                raise InvalidValue("--rollback", "true", reason)
+            click.echo(f"The hosts already run {wanted.name}, so there is nothing to roll back.")
         if dry_run:
             rollout.describe()
             logins.describe()
@@ -148,6 +153,11 @@ def command(
         if failed := rollout.run(source):
             raise Unavailable(f"{', '.join(failed)} failed; fix the cause and repeat the command")
     _finish(plan, admin, logins)
+    if rollback:
+        click.echo(
+            f"Use the mesos-py of {wanted.name} from now on; a newer one warns about versions.\n"
+            "Check `mesos-py job status` in two minutes for runs that need your decision."
+        )
 
 
 def _finish(plan: Plan, admin: Admin, logins: Logins) -> None:

@@ -79,17 +79,32 @@ class Rollback:
             lines = [f"the {each.kind}'s data goes back to {each.time}, which {outcome}"]
             report(each.target.name, "\n  ".join([*lines, *each.losses]))
 
-    def prepare(self, target: Target, kind: str) -> None:
-        """Restore the data of a daemon that is about to get the older release."""
+    def prepare(self, target: Target, kind: str, *, accept_loss: bool) -> None:
+        """Restore the data of a daemon that is about to get the older release.
+
+        Raises Unavailable, also for a loss that is not accepted.
+        """
         if kind == "agent" and (store := self._agents.get(target.name)):
             store.stop()
+            _check_again(store, accept_loss=accept_loss)
             store.restore()
         elif kind == "master" and (store := self._registry):
             self._registry = None
             # A newer master that kept running would migrate the registry again.
             for each in self._masters:
                 each.stop()
+            _check_again(store, accept_loss=accept_loss)
             store.restore()
+
+
+def _check_again(listed: Store, *, accept_loss: bool) -> None:
+    """Report what a daemon has added to its losses between the listing and its stop."""
+    now = Store.inspect(listed.target, listed.kind, listed.top)
+    added = [each for each in now.losses if each not in listed.losses]
+    if added and not accept_loss:
+        raise Unavailable("\n  ".join(["a rollback would now lose:", *added]))
+    for each in added:
+        report(listed.target.name, f"also lost: {each}")
 
 
 def undo_migration(target: Target, kind: str, failed: Release) -> None:
@@ -120,7 +135,7 @@ def _unreadable_store(wanted: Release, target: Target, kind: str) -> Store | Non
     except Unavailable as error:
         report(target.name, error.message)
         raise Refused(
-            f"the data on {target.name} cannot be read, so no daemon was changed"
+            f"the data on {target.name} cannot be checked, so no daemon was changed"
         ) from None
     # An interrupted rollback may have restored the data already.
     return store if store.is_migrated else None

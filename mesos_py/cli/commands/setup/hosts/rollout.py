@@ -55,16 +55,19 @@ class Rollout:
         leader = admin.leader(plan.master_ids) if is_replicated else None
 
         def order(step: tuple[Target, str]) -> tuple[bool, bool, bool]:
-            # No agent may be newer than a master. Restarting the leader last costs one failover.
+            # In an upgrade, no agent may be newer than a master. In a rollback, a newer master
+            # would start again the tasks that the agents lose. Restarting the leader last costs
+            # one failover.
             target, kind = step
             is_leader = kind == "master" and target.name == leader
-            return (
-                (kind == "master") == request.rollback,
-                not target.facts.settings(kind),
-                is_leader,
-            )
+            return kind != "master", not target.facts.settings(kind), is_leader
 
         self._steps.sort(key=order)
+
+    @property
+    def changes_release(self) -> bool:
+        """Whether any daemon runs another release than the requested one."""
+        return self._is_upgrade
 
     def describe(self) -> None:
         """Print what `run` would do."""
@@ -109,7 +112,7 @@ class Rollout:
                 f"[{number}/{len(self._steps)}] {target.name}: {self._summary(target, kind)}"
             )
             try:
-                rollback.prepare(target, kind)
+                rollback.prepare(target, kind, accept_loss=request.accept_loss)
                 self._set_up(cluster, target, kind)
             except Unavailable as error:
                 report(target.name, error.message)

@@ -257,7 +257,9 @@ class Survey:
             if is_changed and not each.facts.newer_release(wanted):
                 raise Refused(f"{each.name} runs no archive newer than this one; omit --rollback")
             if "master" in each.kinds and (left := sorted(recorded.keys() - covered)):
-                raise Refused(f"the masters must go back last, so also name {' '.join(left)}")
+                raise Refused(
+                    f"no agent may stay newer than the masters, so also name {' '.join(left)}"
+                )
 
 
 def _is_address(name: str) -> bool:
