@@ -64,13 +64,14 @@ def registry_losses(backup: Snapshot, current: Snapshot) -> Iterator[str]:
     for number in sorted(under(_SUBMISSION), key=int):
         record = json.loads(new.get(key := _SUBMISSION + number) or old[key])
         submitted.add(record["job_id"])
-        (undone if key in old else created).append(f"submission {number} of {record['user']}")
+        label = f"submission {int(number)} ({record['name']}) of {record['user']}"
+        (undone if key in old else created).append(label)
     for job_id in sorted(under(store.JOB) - submitted):
         record = json.loads(new.get(key := store.JOB + job_id) or old[key])
         (undone if key in old else created).append(record["name"])
     lists = {
         "work that was created since": created,
-        "later results, changes, cancellations and deletions of": undone,
+        "the later results and changes of earlier work": undone,
         "later drains and deactivations of agents": [
             each for each in sorted(under(keys.AGENT)) if _orders(old, each) != _orders(new, each)
         ],

@@ -154,7 +154,9 @@ def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_pat
         lab.sh("ops", f"{ANN} run -d --cpus 0.1 --mem 64 'exec tail -f /dev/null'")
         until(lambda: any(lab[each].attempt("pgrep -x tail").stdout for each in hosts))
         assert "needs the older --archive" in refusal(lab, f"{NEXT_SETUP} --rollback")
-        assert re.search(r"since \(2\): submission \d+ of ann, new\n", refusal(lab, rollback))
+        assert re.search(
+            r"since \(2\): submission \d+ \(.*\) of ann, new\n", refusal(lab, rollback)
+        )
         assert all("-next/" in interpreter(lab, each, "agent") for each in hosts)
 
         backup = "/var/lib/mesos-py/agent/checkpoint.sqlite.before-format-99"

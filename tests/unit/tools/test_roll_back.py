@@ -23,14 +23,14 @@ def test_losses_name_each_job_and_submission_once():
     old = {"jobs/job/a": b'{"name": "web"}'}
     new = {
         "jobs/job/b": b'{"name": "train-1f"}',
-        "jobs/submissions/record/7": b'{"job_id": "b", "user": "ann"}',
-        "jobs/submissions/record/7/0": b"{}",
+        "jobs/submissions/record/007": b'{"job_id": "b", "name": "train", "user": "ann"}',
+        "jobs/submissions/record/007/0": b"{}",
         "role/lab": b"",
     }
 
     assert list(registry_losses(Snapshot(1, old), Snapshot(2, new))) == [
-        "work that was created since (1): submission 7 of ann",
-        "later results, changes, cancellations and deletions of (1): web",
+        "work that was created since (1): submission 7 (train) of ann",
+        "the later results and changes of earlier work (1): web",
         "later changes to role policies",
     ]
 

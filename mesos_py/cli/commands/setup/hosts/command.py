@@ -143,8 +143,7 @@ def command(
         rollout = Rollout(request, plan, inventory, admin)
         if rollback and not rollout.changes_release:
             if archive is None:
-                reason = f"needs the older --archive, because the hosts run {wanted.name}"
-                raise InvalidValue("--rollback", "true", reason)
+                raise click.UsageError(f"--rollback needs the older --archive, not {wanted.name}")
             click.echo(f"The hosts already run {wanted.name}, so there is nothing to roll back.")
         if dry_run:
             rollout.describe()

@@ -72,6 +72,10 @@ class Rollback:
     def loses_data(self) -> bool:
         return any(each.losses for each in self._stores)
 
+    @property
+    def restores_registry(self) -> bool:
+        return self._registry is not None
+
     def describe(self) -> None:
         """Print which data goes back, and what that loses."""
         for each in self._stores:

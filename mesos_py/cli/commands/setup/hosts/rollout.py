@@ -97,7 +97,8 @@ class Rollout:
             raise Refused("no daemon was changed; to roll back anyway, add --accept-loss")
         if self._is_upgrade and not request.rollback:
             self._admin.require_supported_agents()
-        if self._is_upgrade:
+            self._back_up()
+        elif rollback.restores_registry:
             self._back_up()
         if not ClusterDirectory.exists(request.directory):
             click.echo(f"Creating {request.directory}. Keep it private, and back it up.")
@@ -114,6 +115,9 @@ class Rollout:
             try:
                 rollback.prepare(target, kind, accept_loss=request.accept_loss)
                 self._set_up(cluster, target, kind)
+            except KeyboardInterrupt:
+                print_warning(f"the {kind} on {target.name} may be stopped; repeat the command now")
+                raise
             except Unavailable as error:
                 report(target.name, error.message)
                 self._revert(target, kind)

@@ -255,7 +255,9 @@ class Survey:
         for each in plan.targets:
             is_changed = any(each.facts.other_program(kind, wanted) for kind in KINDS)
             if is_changed and not each.facts.newer_release(wanted):
-                raise Refused(f"{each.name} runs no archive newer than this one; omit --rollback")
+                raise Refused(
+                    f"{each.name} runs no archive newer than this one, so it cannot roll back"
+                )
             if "master" in each.kinds and (left := sorted(recorded.keys() - covered)):
                 raise Refused(
                     f"no agent may stay newer than the masters, so also name {' '.join(left)}"
