@@ -459,8 +459,12 @@ def test_new_state_files_record_their_format_version(tmp_path):
     store.framework_id()
     Journal.take_over(store.directory, "first")
     read_wrapper_state(tmp_path / "wrapper.json").save()
-    for name in ("framework.json", "journal/000001/00000000", "wrapper.json"):
-        assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == 1
+    for name, version in (
+        ("framework.json", 1),
+        ("journal/000001/00000000", 1),
+        ("wrapper.json", 2),
+    ):
+        assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == version
 
 
 def test_webfarm_request_file_has_the_same_keys_as_in_earlier_releases(fixtures, tmp_path):
