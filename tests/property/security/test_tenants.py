@@ -339,6 +339,7 @@ def let_the_relay_skip_its_check(monkeypatch):
     monkeypatch.setattr(relay_access, "authorize", lambda c, r, _: authorize(c, r, UNRESTRICTED))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("revert", "expected"),
     [

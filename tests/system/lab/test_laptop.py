@@ -84,6 +84,7 @@ def test_cp_and_cluster_executor_work_through_the_master(lab):
     assert lab.ann.output("env", admin, sys.executable, "-c", program) == "12000000"
 
 
+@pytest.mark.extended
 @pytest.mark.needs("chromium")
 def test_console_opens_logged_in_and_survives_a_master_restart(lab):
     lab.ann.start_shell("visible")

@@ -199,6 +199,7 @@ def test_agent_faults_fire_alerts_that_end_after_the_repair(cluster, monitor):
     monitor.wait_until_quiet()
 
 
+@pytest.mark.extended
 def test_workload_faults_fire_alerts_and_fill_the_dashboard(cluster, monitor):
     assert cluster.cli("run", "-n", "20", "true").code == 0
     monitor.wait_until_quiet()

@@ -45,6 +45,7 @@ def cluster(tmp_path_factory) -> Iterator[MpiHosts]:
         yield made
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("mpi", "launch"),
     [(MPICH, "srun --mpi=pmi2"), (OPENMPI, "mpirun.openmpi")],

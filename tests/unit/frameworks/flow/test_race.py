@@ -26,6 +26,7 @@ def solver():
     assert set(psutil.Process().children()) <= before
 
 
+@pytest.mark.extended
 def test_or_tools_solves_until_the_incremental_solver_is_compiled(solver, monkeypatch):
     compiled, load_kernel = threading.Event(), race.load_kernel
     monkeypatch.setattr(race, "load_kernel", lambda: compiled.wait() and load_kernel())
