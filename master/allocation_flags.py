@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -172,15 +173,14 @@ class AllocationFlags:
             "cost (as declared by frameworks), the name of a plug-in, or off"
         ),
     )
-    fair_share_wait_s: float = flag(
-        12 * 3600.0,
+    fair_share_wait_s: float | None = flag(
+        None,
         kind=config.duration_s,
         check=at_least(0),
         group="Revocation",
         help=(
-            "How long work within its fair share waits before other users' tasks of any age are "
-            "preempted for it. Until then only cheap tasks are: those under a minute old, and "
-            "preemptible ones. 0 makes all tasks cheap"
+            "Let work that has waited this long within its fair share preempt other users' tasks "
+            "that are not preemptible (default: a fair share preempts only preemptible tasks)"
         ),
     )
     revocation_patience_s: float = flag(
@@ -301,7 +301,7 @@ def allocator_options(
         preempt=flags.priority_preemption,
         seed=flags.allocator_seed,
         later_bookings=flags.later_bookings,
-        fair_share_wait_s=flags.fair_share_wait_s,
+        fair_share_wait_s=math.inf if flags.fair_share_wait_s is None else flags.fair_share_wait_s,
         revocation_grace_s=flags.revocation_grace_s,
     )
 

@@ -631,7 +631,7 @@ class AllocatorOptions:
         revocation_grace_s: The master's notice period. Tasks whose time limit ends within it are
             not preempted.
         fair_share_wait_s: How long work within its fair share waits before tasks that are not
-            cheap are preempted for it.
+            preemptible are preempted for it. Infinity means never.
     """
 
     policies: Mapping[str, RolePolicy] = field(default_factory=dict)
@@ -651,7 +651,7 @@ class AllocatorOptions:
     preempt: bool = False
     seed: int = 0
     later_bookings: bool = True
-    fair_share_wait_s: float = 12 * 3600.0
+    fair_share_wait_s: float = math.inf
     revocation_grace_s: float = 5.0
 
 

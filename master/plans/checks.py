@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, datetime, timedelta
 from operator import sub
@@ -18,7 +19,6 @@ from master.plans import host_checks
 from master.plans.parser import MAX_PROBLEMS, Place, consumer_place, parse, plain_value
 from master.plans.problems import Problem
 from master.plans.values import DAYS, clock_text
-from mesos_py.allocation import AllocatorOptions
 from mesos_py.config.types import duration_text
 
 MIN_INTERVAL_MINUTES: Final = 15
@@ -28,7 +28,6 @@ KILL_S: Final = 5.0
 CYCLE_S: Final = 1.0
 # Stands in for an unknown capacity and host count, so that like amounts can be compared.
 _NOMINAL: Final = 100_000
-_DEFAULT_WAIT_S: Final = AllocatorOptions().fair_share_wait_s
 _MONDAY: Final = date(2024, 1, 1)
 _WEEK: Final = [_MONDAY + timedelta(days=number) for number in range(7)]
 # Settings that have no effect unless the consumer lends or borrows.
@@ -98,12 +97,12 @@ def check(
     plan: Plan,
     capacities: Mapping[str, Capacity],
     wall_s: float,
-    fair_share_wait_s: float = _DEFAULT_WAIT_S,
+    fair_share_wait_s: float = math.inf,
 ) -> Checked:
     """Check a plan, also against the capacities of the groups that are given."""
     problems = [*_check_intervals(plan), *_check_clock_changes(plan, wall_s)]
-    if fair_share_wait_s >= _DEFAULT_WAIT_S:
-        problems += _check_share_reclaim(plan, fair_share_wait_s)
+    if fair_share_wait_s == math.inf:
+        problems += _check_share_reclaim(plan)
     seen: set[tuple[object, ...]] = set()
     used: set[tuple[str, str]] = set()
     times: dict[str, ReturnTime] = {}
@@ -152,11 +151,11 @@ def periods(plan: Plan) -> list[str]:
     return [""] * has_gap + [each.name for each in plan.intervals]
 
 
-def _check_share_reclaim(plan: Plan, wait_s: float) -> Iterator[Problem]:
-    """Warn about reclaim settings that have little effect under a long `--fair-share-wait`."""
+def _check_share_reclaim(plan: Plan) -> Iterator[Problem]:
+    """Warn about reclaim settings that have little effect without `--fair-share-wait`."""
     reason = (
-        "has little effect: beyond ownership, tasks that are over a minute old and not preemptible "
-        f"are reclaimed only after the master's --fair-share-wait of {duration_text(wait_s)}"
+        "has little effect: beyond ownership, only preemptible tasks are reclaimed, unless the "
+        "master runs with --fair-share-wait"
     )
     for key in ("deadband", "max_reclaim_per_round"):
         if (value := getattr(plan.rules, key)) != getattr(Rules(), key):

@@ -35,7 +35,6 @@ from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.reach import Mask
-from master.allocator.scheduler.units import CHEAP_S
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
@@ -117,7 +116,7 @@ class Booker:
             else:
                 self.wake_s = min(self.wake_s, lapses_s)
         if not search.bookings or (search.is_guess and any(b.charged for b in search.bookings)):
-            waited_s = max(model.now_s - wait.since_s, CHEAP_S)
+            waited_s = max(model.now_s - wait.since_s, 60.0)
             self.wake_s = min(self.wake_s, model.now_s + waited_s / _REVIEWS)
         if not search.bookings:
             return

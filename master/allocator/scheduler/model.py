@@ -242,12 +242,6 @@ class Model:
             add(room := dict(room), usable_by(wait.contender, site.reserved).scalars)
         return room
 
-    def fits_in_bookings(self, wait: Wait) -> bool:
-        """Return whether the next task or gang fits in what future bookings keep idle."""
-        reach, mask = self.policy.reach, self.policy.agents_for(wait)
-        kept = (b.kept for b in self._futures if b.kept and reach.has(mask, b.agent_id))
-        return sum(times_in(each, wait.size) for each in kept) >= wait.together
-
     def is_declined(self, wait: Wait, site: Site) -> bool:
         """Return whether the framework has declined an offer on this agent that would fit a task.
 

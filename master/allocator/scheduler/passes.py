@@ -416,7 +416,6 @@ class Pass:
                 obstacle = model.refusal(wait, site, size)
             verdict.obstacle = obstacle or "filtered"
         self._blocked[wait.kind] = verdict
-        verdict.is_kept_out = verdict.is_entitled and self.model.fits_in_bookings(wait)
         if self.preemptor.settings.is_thorough:
             verdict.could_borrow = self.lending.could_borrow(wait, self._placer.fits)
         count, _ = self._bookable.fitting(wait.contender, wait.need, wait.together)

@@ -49,8 +49,6 @@ class Cause(Enum):
     OWN_WORK = auto()
     # The victim uses resources that an advance reservation holds for the waiting role.
     RESERVATION = auto()
-    # The waiting task replaces a service instance on a draining agent.
-    DRAIN = auto()
     # The victim has left its GPUs unused for longer than its role allows.
     IDLE = auto()
 
@@ -61,7 +59,6 @@ _WHY = {
     Cause.PRIORITY: "which has a higher priority",
     Cause.OWN_WORK: "which runs more important work of the same user",
     Cause.RESERVATION: "whose role has an advance reservation on the agent",
-    Cause.DRAIN: "whose service must leave an agent that is being drained",
     Cause.IDLE: "which waits for the GPUs that this task has left idle",
 }
 

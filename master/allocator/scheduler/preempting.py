@@ -13,7 +13,7 @@ from master.allocator.scheduler.policy import Cause, Pool, Spent
 from master.allocator.scheduler.prices import Choice, total_price
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.rights import Claim
-from master.allocator.scheduler.units import CHEAP_S, Survey
+from master.allocator.scheduler.units import Survey
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.victims import MAX_REMOTE, Budget, Search
@@ -25,8 +25,10 @@ from mesos_py.victims import VictimPolicy
 # most _MAX_SAMPLES samples.
 _SAMPLE_SIZE: Final = 500
 _MAX_SAMPLES: Final = 8
+# An agent is searched if a task on it reaches its time limit within this time.
+_ENDING_S: Final = 60.0
 # The entries of `Claim.obstacles` that only postpone a preemption. "early" is the preemption delay,
-# and "protected" is the longer wait for tasks that are not cheap to preempt.
+# and "protected" is `--fair-share-wait` or the `min_run` of a plan.
 _DELAYS: Final = ("early", "protected")
 
 
@@ -239,7 +241,6 @@ class Preemptor:
         role, user = wait.contender.owner
         if (
             wait.need.priority > 0
-            or wait in policy.displaced
             or policy.options.preempt
             or (role, user) in survey.yielding
             or (OTHER_DEFAULT_ROLE.get(role), user) in survey.yielding
@@ -250,7 +251,7 @@ class Preemptor:
             return (
                 survey.with_cheap_work if survey.yielding and is_below_share(policy, wait) else ()
             )
-        ripe_s = wait.ripe_s(model.now_s, policy.options.fair_share_wait_s)
+        ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
         if takes_any_age or verdict.is_guaranteed:
             return survey.agent_ids
@@ -266,7 +267,7 @@ class Preemptor:
                 self.budget.is_exceeded = True
                 return None
             agent_ids = self._vacancies.sample(model.policy.reach, mask, (), size)
-            roster, ends_s = model.policy.roster, model.now_s + CHEAP_S
+            roster, ends_s = model.policy.roster, model.now_s + _ENDING_S
             self._surveys[mask, size] = model.units.survey(
                 agent_ids, ends_s, roster, lambda a: model.policy.pool_of(a).name
             )

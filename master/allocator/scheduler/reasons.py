@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 from master.allocator.headroom_reasons import refusal_reason
@@ -165,14 +166,14 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
         text = "tasks are about to be preempted for it"
         return f"{within}, and {text}" if verdict.is_entitled else text
     if "protected" in verdict.refusals:
-        ripe_s = wait.ripe_s(done.model.now_s, policy.options.fair_share_wait_s)
+        ripe_s = min(wait.entitled_s, done.model.now_s) + policy.options.fair_share_wait_s
         text = f"{within}, but the tasks in its way are protected from preemption"
-        if ripe_s > done.model.now_s and not (
+        if done.model.now_s < ripe_s < math.inf and not (
             verdict.future and verdict.future.is_certain and verdict.future.start_s < ripe_s
         ):
             text += f" until it has waited another {format_duration(ripe_s - done.model.now_s)}"
-    elif "costly" in verdict.refusals:
-        text = f"{within}, but stopping the tasks in its way would lose too much work"
+    elif "not-preemptible" in verdict.refusals:
+        text = f"{within}, but the tasks in its way are not preemptible"
     elif "service" in verdict.refusals:
         text = f"{within}, but batch work leaves a service its minimum of ready instances"
     elif "guaranteed" in verdict.refusals:

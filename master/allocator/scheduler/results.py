@@ -91,7 +91,7 @@ def notices_of(done: Pass) -> Iterator[Notice]:
             pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
             reason = policy.reason(pool, wait.contender, role, cause)
             grace_s = policy.terms(pool, role).grace_s
-            if cause in (Cause.RESERVATION, Cause.DRAIN, Cause.IDLE):
+            if cause in (Cause.RESERVATION, Cause.IDLE):
                 reason, grace_s = Policy.reason(policy, pool, wait.contender, role, cause), None
             for task in unit.tasks:
                 yield Notice(

@@ -10,9 +10,10 @@ return:
 - For an advance reservation, the resources are closed to the victim.
 - For idle GPUs, the victim is stopped for good.
 
-A claimant that was already waiting when a task started has had its turn in the queue. The task is
-therefore not cheap for that claimant, however young, and no rounding favours the claimant.
-Otherwise a backlog of small tasks would kill a large task each time that it started.
+A fair share preempts only work that was marked preemptible. Nobody can tell from outside what a
+kill destroys, so neither a task's youth nor the claimant's wait is a reason. The price is that one
+user can keep a full cluster until their tasks end. Operators bound that with time limits, or opt
+into preemption at any age with `--fair-share-wait`.
 """
 
 from __future__ import annotations
@@ -33,14 +34,16 @@ from master.allocator.scheduler.entitlement import (
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import Node
-from master.allocator.scheduler.units import CHEAP_S, Unit, keeps_minimum, rank_of
+from master.allocator.scheduler.units import Unit, is_preemptible, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
 from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 
 # The reasons for preemption that apply even if the waiting work exceeds its fair share.
-_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.DRAIN, Cause.IDLE)
+_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.IDLE)
 # Dominant shares that differ by less than this are equal.
 _EPSILON: Final = 1e-9
+# How often to check whether the instances of a service have become ready.
+_READY_POLL_S: Final = 10.0
 
 
 def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: bool) -> bool:
@@ -199,9 +202,6 @@ class Claim:
             return self._own_work(unit, pool, None) if fits else None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
-        is_over = unit.rank < wait.rank if is_same_user else _exceeds_share(theirs, lacking)
-        if is_over and wait in policy.displaced and self._must_make_way(unit, pool):
-            return Right(Cause.DRAIN, is_last_resort=is_same_user)
         is_within = (self._is_entitled or is_same_user) and has_room(mine, wait)
         yields = unit.is_preemptible and self._yields(unit, pool, mine, theirs, lacking, is_within)
         is_fair = (yields or (is_above and is_within)) and (
@@ -216,19 +216,14 @@ class Claim:
 
     def _for_share(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
         """Return the right to preempt another user's work for a fair share, unless it is spared."""
-        wait, task = self._wait, unit.first
-        if not (self._spares_service(unit) and self._is_ripe(unit, pool)):
+        if not (self._is_ripe(unit, pool) and self._spares_service(unit)):
             return None
         is_next = self._is_next_of_owner(unit, lacking)
         # If `is_next` is false, the victim's user has lower-ranked tasks that should go first.
-        # Those tasks may be of no use to the waiting work, so they shield a batch task only until
-        # `--fair-share-wait` has passed.
-        is_allowed = (
-            is_next or self._has_notice(unit) or (not task.unit.service and self._has_waited())
-        )
-        if is_allowed and self._is_due(
-            unit, pool, self._entitled_s if self._is_entitled else wait.since_s
-        ):
+        # Those tasks may be of no use to the waiting work, so they shield only a service.
+        is_allowed = is_next or self._has_notice(unit) or not unit.first.unit.service
+        since_s = self._entitled_s if self._is_entitled else self._wait.since_s
+        if is_allowed and self._is_due(unit, pool, since_s):
             return Right(Cause.SHARE, is_last_resort=not is_next)
         return None
 
@@ -247,15 +242,6 @@ class Claim:
             if not is_ending and model.reserved_seats(wait, site):
                 return True
         return False
-
-    def _must_make_way(self, unit: Unit, pool: Pool) -> bool:
-        """Return whether `unit` is batch work, and a drain has waited long enough for room."""
-        model, wait = self._model, self._wait
-        leaving = self._policy.displaced[wait][model.placed_count(wait) :]
-        if unit.first.unit.service or not leaving:
-            return False
-        is_late = self._has_come(model.site(leaving[0].agent_id).agent.evacuate_s)
-        return is_late and self._is_due(unit, pool, wait.since_s)
 
     def _yields(
         self,
@@ -282,11 +268,8 @@ class Claim:
             return False
         gained, kept = dict(mine[0].held), {name: theirs[0].running(name) for name in capacity}
         add(gained, wait.size, wait.together - placed)
-        if is_earlier := self._has_had_turn(unit):
-            for task in unit.tasks:
-                add(kept, task.resources.scalars, -1)
         lead = theirs[0].usage_of(kept, capacity) - mine[0].usage_of(gained, capacity)
-        return lead > (-_EPSILON if is_earlier else _EPSILON)
+        return lead > _EPSILON
 
     def _own_work(self, unit: Unit, pool: Pool, fair: Right | None) -> Right | None:
         """Return the right to preempt a task or gang of the waiting user, or None.
@@ -321,10 +304,10 @@ class Claim:
         for each in unit.tasks:
             pool = self._policy.pool_of(each.agent_id)
             add(by_pool.setdefault(pool.group, (pool, {}))[1], each.resources.scalars)
-        sizes, may_round = task.resources.scalars, not self._has_had_turn(unit)
+        sizes = task.resources.scalars
 
         def keeps_share(node: Node, name: str, lost: int) -> bool:
-            if may_round and (unit.is_preemptible or node.running(name) - lost >= sizes[name]):
+            if unit.is_preemptible or node.running(name) - lost >= sizes[name]:
                 return node.excess(name) > lost - sizes[name]
             return node.excess(name) >= max(1, lost)
 
@@ -338,36 +321,17 @@ class Claim:
             if name in sizes
         )
 
-    def _has_had_turn(self, unit: Unit) -> bool:
-        """Return whether `unit` started from the queue while the claimant was already waiting."""
-        options, task = self._policy.options, unit.first
-        # Allow for offers that were made before the claimant came, and are not rescinded at once.
-        since_s = self._wait.since_s + options.revocation_patience_s + options.revocation_interval_s
-        other = self._policy.roster.contender(task.framework_id, task.role)
-        return unit.since_s > since_s and other is not None and bool(other.needs)
-
     def _is_ripe(self, unit: Unit, pool: Pool) -> bool:
-        """Return whether `unit` is cheap to preempt, or `--fair-share-wait` has elapsed."""
+        """Return whether `unit` is preemptible, or the claimant has waited `--fair-share-wait`."""
         terms = self._policy.terms(pool, unit.first.role)
         if terms.is_prompt or self._has_notice(unit):
             return True
-        now_s = self._model.now_s
-        is_young = now_s - unit.since_s < CHEAP_S and not self._has_had_turn(unit)
-        is_ripe = unit.is_preemptible or is_young or (self._is_worth(unit) and self._has_waited())
-        return is_ripe and (not terms.min_run_s or self._has_come(unit.since_s + terms.min_run_s))
-
-    def _is_worth(self, unit: Unit) -> bool:
-        """Return whether any wait of the claimant can justify the loss of a long task."""
-        task, now_s = unit.first, self._model.now_s
-        is_ending = task.until_s - now_s < now_s - unit.since_s
-        if is_ending or ("gpus" in task.resources.scalars and "gpus" not in self._wait.size):
-            self.obstacles.add("costly")
+        wait_s = self._policy.options.fair_share_wait_s
+        if not unit.is_preemptible and wait_s == math.inf:
+            self.obstacles.add("not-preemptible")
             return False
-        return True
-
-    def _has_waited(self) -> bool:
-        patience_s = self._policy.options.fair_share_wait_s
-        return self._has_come(self._wait.ripe_s(self._model.now_s, patience_s))
+        is_ripe = unit.is_preemptible or self._has_come(self._entitled_s + wait_s)
+        return is_ripe and (not terms.min_run_s or self._has_come(unit.since_s + terms.min_run_s))
 
     def _has_come(self, time_s: float) -> bool:
         """Return whether a victim's protection has expired. If not, wake up at `time_s`."""
@@ -383,6 +347,7 @@ class Claim:
         task, model = unit.first, self._model
         if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
             return True
+        takes_any = self._policy.options.fair_share_wait_s < math.inf or self._policy.is_hurried
         stopped = {(t.framework_id, t.task_id) for each in model.stopped for t in each.tasks}
         user = model.path(self._policy.pool_of(task.agent_id), task.framework_id, task.role)[-2]
         return not any(
@@ -390,6 +355,7 @@ class Claim:
             for framework in user.children
             for other in model.units.of_framework(framework.key.name)
             if other.role == task.role and (other.framework_id, other.task_id) not in stopped
+            if takes_any or is_preemptible(other)
         )
 
     def _spares_service(self, unit: Unit) -> bool:
@@ -403,7 +369,7 @@ class Claim:
         self.obstacles.add("service")
         if not all(each.ready for each in instances):
             # Poll, because no event tells the allocator that an instance has become ready.
-            self.wake_s = min(self.wake_s, model.now_s + CHEAP_S / 6)
+            self.wake_s = min(self.wake_s, model.now_s + _READY_POLL_S)
         return False
 
     def _is_due(

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from itertools import chain, groupby, islice
-from operator import attrgetter
+from itertools import chain, islice
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import Headroom
@@ -44,7 +43,6 @@ _MANY_AGENTS: Final = 100
 # Above this many waiting tasks, always run the scheduling pass. Checking whether all tasks fit
 # without one would cost as much as the pass itself.
 _MAX_ROOMY_TASKS: Final = 500
-_RANK: Final = attrgetter("importance")
 _PLACED: Final = (State.READY, State.FREEING)
 
 
@@ -327,10 +325,6 @@ class Scheduler:
             wait.gpu_agents = _gpu_agents(done.model, wait, placed) if wait.paid else ()
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
-            wait.inherited_s = math.inf
-            if verdict.is_kept_out != (wait.kept_out_s == math.inf):
-                wait.kept_out_s = math.inf if verdict.is_kept_out else now_s
-                self.wake_s = min(self.wake_s, now_s + self.interval_s)
             is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:
@@ -345,7 +339,6 @@ class Scheduler:
                 self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))
             wait.has_grown = False
             self._check_use(wait, [] if freeing else offerable, done.model.policy, now_s)
-        _share_waiting_time(done.verdicts)
 
     def _check_use(
         self, wait: Wait, ready: Iterable[Booking], policy: Policy, now_s: float
@@ -371,24 +364,3 @@ def _gpu_agents(model: Model, wait: Wait, placed: Iterable[Booking]) -> set[str]
     """Return the booked agents on which GPU tasks were stopped, in this pass or an earlier one."""
     booked = {each.agent_id for each in placed}
     return {a for a in booked if a in wait.gpu_agents or model.site(a).has_stopped_gpu_tasks()}
-
-
-def _share_waiting_time(waits: Iterable[Wait]) -> None:
-    """Credit each request with the waiting time of the same user's lower-ranked requests.
-
-    Otherwise an older, lower-ranked request would preempt other users first. The higher-ranked
-    request would then preempt the tasks that had just started.
-    """
-    earliest: dict[tuple[str, str], float] = {}
-    unbroken: dict[tuple[str, str], float] = {}
-    entitled = sorted((wait for wait in waits if wait.entitled_s < math.inf), key=_RANK)
-    for _, group in groupby(entitled, _RANK):
-        equals = list(group)
-        for wait in equals:
-            wait.entitled_s = min(wait.entitled_s, earliest.get(wait.contender.owner, math.inf))
-            wait.inherited_s = unbroken.get(wait.contender.owner, math.inf)
-        for wait in equals:
-            owner = wait.contender.owner
-            earliest[owner] = min(wait.entitled_s, earliest.get(owner, math.inf))
-            since_s = max(wait.entitled_s, wait.kept_out_s)
-            unbroken[owner] = min(since_s, unbroken.get(owner, math.inf))

@@ -14,8 +14,8 @@ from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Tenant
 
-# A task is cheap to preempt if its age, or its declared `revocation_cost`, is below this value.
-CHEAP_S: Final = 60.0
+# A task is preemptible if its declared `revocation_cost` is below this value.
+_CHEAP_S: Final = 60.0
 # If a task still runs this long after it was killed, the allocator stops expecting it to exit.
 _EXIT_S: Final = 60.0
 
@@ -52,7 +52,7 @@ class Unit:
     @cached_property
     def is_preemptible(self) -> bool:
         """Whether the framework has declared that killing these tasks loses little work."""
-        return all(task.cost is not None and task.cost < CHEAP_S for task in self.tasks)
+        return all(map(is_preemptible, self.tasks))
 
     @property
     def is_lending(self) -> bool:
@@ -77,6 +77,10 @@ class Survey(NamedTuple):
     yielding: set[tuple[str, str]]
     with_ending_work: list[str]
     examples: dict[Hashable, Tenant]
+
+
+def is_preemptible(task: Tenant) -> bool:
+    return task.cost is not None and task.cost < _CHEAP_S
 
 
 def rank_of(task: Tenant) -> Rank:
@@ -189,20 +193,17 @@ class Units:
         roster: Roster,
         pool_of: Callable[[str], object],
     ) -> Survey:
-        """Group similar tasks, and find the agents with tasks that are cheap to preempt."""
-        found, young_s = Survey(agent_ids, [], set(), [], {}), self._now_s - CHEAP_S
+        """Group similar tasks, and find the agents with tasks that are preemptible or ending."""
+        found = Survey(agent_ids, [], set(), [], {})
         for agent_id in agent_ids:
             is_ending, is_cheap, pool = bool(self.killed_on(agent_id)), False, pool_of(agent_id)
             for task in self.tasks_on(agent_id):
-                is_preemptible = task.cost is not None and task.cost < CHEAP_S
-                is_young = task.since_s > young_s
-                is_cheap = is_cheap or is_preemptible or is_young
+                is_cheap = is_cheap or is_preemptible(task)
                 is_ending = is_ending or task.until_s <= ends_s
                 notice = self._noticed.get((task.framework_id, task.task_id))
                 kind = (
                     *(pool, task.framework_id, task.role, task.resources, task.unit, task.short),
-                    *(task.precedence, task.ready, is_preemptible, is_young, notice, task.is_idle),
-                    task.until_s - self._now_s < self._now_s - task.since_s,
+                    *(task.precedence, task.ready, is_preemptible(task), notice, task.is_idle),
                 )
                 if task.since_s <= found.examples.setdefault(kind, task).since_s:
                     found.examples[kind] = task
@@ -211,7 +212,7 @@ class Units:
             if is_cheap or is_ending:
                 found.with_cheap_work.append(agent_id)
         for task in found.examples.values():
-            if (task.cost is not None and task.cost < CHEAP_S) or task.unit.priority < 0:
+            if is_preemptible(task) or task.unit.priority < 0:
                 row = roster.row(task.framework_id)
                 found.yielding.add((task.role, (row and row.user) or task.framework_id))
         return found

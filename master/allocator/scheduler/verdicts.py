@@ -27,7 +27,6 @@ class Verdict:
         future: One of the per-agent bookings for a future start, if a start was booked.
         turn: The position of `future` among the future bookings of the pass.
         is_small: Whether no running or waiting task is smaller than the booked task.
-        is_kept_out: Whether the work would fit on the idle resources of other future bookings.
         gives_up: Whether a booking of several agents has just lapsed.
         ahead: Another request's future booking, on agents that these tasks could use.
     """
@@ -46,7 +45,6 @@ class Verdict:
     turn: int = 0
     keeps_booking: bool = False
     is_small: bool = False
-    is_kept_out: bool = False
     gives_up: bool = False
     ahead: Booking | None = None
 
@@ -54,5 +52,5 @@ class Verdict:
         """Copy the reasons for waiting from the verdict of an equivalent blocked request."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
-        self.could_borrow, self.is_kept_out = same.could_borrow, same.is_kept_out
+        self.could_borrow = same.could_borrow
         self.ahead = same.future or same.ahead

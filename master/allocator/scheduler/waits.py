@@ -19,9 +19,6 @@ from mesos_py.resources import Resources
 # How long the allocator ignores a `Need` after its framework has left booked resources unused.
 LAPSE_S: Final = 300.0
 
-# A booking can prolong `--fair-share-wait` to at most this multiple.
-_MAX_WAITS: Final = 6
-
 # If a framework has many waiting `Need` entries that differ only by name, a scheduling pass
 # examines only this many. Later entries move up as earlier ones start.
 _MAX_ALIKE: Final = 100
@@ -56,8 +53,6 @@ class Wait:
         since_s: When the master first saw the tasks waiting.
         started_s: When one of the tasks last started.
         entitled_s: Since when the tasks have been blocked despite being within their fair share.
-        kept_out_s: Until when a booking kept the tasks from idle resources. Infinite while it does.
-        inherited_s: Since when the user's less important work has waited without such a break.
         paid: The number of waiting tasks for which other tasks were preempted.
         preempted_s: When the last victim got a preemption notice, or infinity if none was needed.
         preempted_turn: The entry's position in that pass, which breaks ties in `preempted_s`.
@@ -86,8 +81,6 @@ class Wait:
     has_grown: bool = True
     started_s: float = -math.inf
     entitled_s: float = math.inf
-    kept_out_s: float = -math.inf
-    inherited_s: float = math.inf
     paid: int = 0
     preempted_s: float = math.inf
     preempted_turn: int = 0
@@ -151,16 +144,6 @@ class Wait:
     def kind(self) -> Hashable:
         """A key shared by interchangeable requests. If one is blocked, the others are skipped."""
         return self.contender, _kind_of(self.need, self.count)
-
-    def ripe_s(self, now_s: float, patience_s: float) -> float:
-        """Return when the tasks have waited long enough to preempt work that is not cheap.
-
-        A wait beside idle resources is the cost of a booking, which running work should not pay.
-        Such a wait counts only if it is very long, because a booking may never end.
-        """
-        since_s = min(self.entitled_s, now_s)
-        unbroken_s = min(max(since_s, self.kept_out_s), self.inherited_s)
-        return min(unbroken_s + patience_s, since_s + _MAX_WAITS * patience_s)
 
     def serves(self, task: Tenant) -> bool:
         """Return whether a running task appears to belong to this entry's `Need`."""

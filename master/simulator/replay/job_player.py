@@ -112,7 +112,7 @@ class _Player:
         windows = *scenario.reservations, *scenario.maintenance
         self._progress_s = max([self._last_submit_s, *(window.end_s for window in windows)])
         self._idle_s = _IDLE_S + (_WEEK_S if scenario.plan is not None else 0.0)
-        longest_s = max(job.duration_s for job in jobs) + scenario.flags.fair_share_wait_s
+        longest_s = max(job.duration_s for job in jobs) + (scenario.flags.fair_share_wait_s or 0.0)
         self._futile_s = self._idle_s + _MAX_RESTARTS * longest_s
         self._ended_s = 0.0
 
