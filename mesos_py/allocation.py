@@ -117,6 +117,7 @@ class Need:
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.
         queued_s: The monotonic time that orders the tasks among the user's own waiting work, or
             None to use the time at which they began to wait.
+        submitted_s: The monotonic time at which the tasks were submitted, or None if unknown.
     """
 
     role: str
@@ -137,6 +138,7 @@ class Need:
     same_is_preferred: bool = False
     interactive: bool = False
     queued_s: float | None = None
+    submitted_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -514,7 +516,7 @@ class Queued:
 
     Attributes:
         count: The number of tasks that wait.
-        since_s: When the tasks began to wait.
+        since_s: When the tasks were submitted or, if that is unknown, began to wait.
         reason: Why the tasks wait, in plain words. Names in the text are quoted.
         start_s: When the next task or gang is expected to start, or None if that is unknown.
         is_certain: Whether time limits guarantee `start_s`, which is otherwise an estimate.

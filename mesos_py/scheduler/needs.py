@@ -54,6 +54,8 @@ class Need:
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.
         queued_s: The Unix time that orders the tasks among the user's own waiting work of equal
             priority, earliest first. Defaults to the time at which the master first sees them wait.
+        submitted_s: The Unix time at which the tasks were submitted. Among users who hold equally
+            much, the earliest goes first, also after a restart of the master or the scheduler.
         example: One of the tasks, without IDs or resources. The master refuses the needs if it
             would refuse this task, so that nothing is preempted in vain.
     """
@@ -79,6 +81,7 @@ class Need:
     interactive: bool = False
     queued_s: float | None = None
     example: TaskInfo | None = field(default=None, compare=False, repr=False)
+    submitted_s: float | None = None
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -132,9 +135,9 @@ def _add_class(request: Request, need: Need) -> None:
     if need.interactive:
         request.interactive = True
     if need.queued_s is not None:
-        if type(need.queued_s) not in (int, float) or not math.isfinite(need.queued_s):
-            raise InvalidValue("queued_s", need.queued_s, "must be a finite number")
-        request.queued_at = need.queued_s
+        request.queued_at = _finite("queued_s", need.queued_s)
+    if need.submitted_s is not None:
+        request.submitted_at = _finite("submitted_s", need.submitted_s)
     if need.surge:
         if not need.service:
             raise InvalidValue("surge", need.surge, "applies only to a service")
@@ -224,3 +227,9 @@ def asked_back(offer: InverseOffer) -> AskedBack | None:
 
 
 __all__ = ["MAX_NEEDS", "AskedBack", "Need", "NeedLike", "asked_back", "requests_of"]
+
+
+def _finite(name: str, value: float) -> float:
+    if type(value) not in (int, float) or not math.isfinite(value):
+        raise InvalidValue(name, value, "must be a finite number")
+    return value

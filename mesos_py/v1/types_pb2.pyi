@@ -4880,6 +4880,7 @@ class Request(_message.Message):
     INTERACTIVE_FIELD_NUMBER: _builtins.int
     QUEUED_AT_FIELD_NUMBER: _builtins.int
     EXAMPLE_FIELD_NUMBER: _builtins.int
+    SUBMITTED_AT_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4921,6 +4922,10 @@ class Request(_message.Message):
     queued_at: _builtins.float
     """The Unix time that orders the units among the user's own waiting work of equal priority, earliest
     first. Default: when the master first sees them waiting.
+    """
+    submitted_at: _builtins.float
+    """The Unix time at which the units were submitted. Among users who hold equally much, the earliest
+    goes first, also after a restart. Default: when the master first sees them waiting.
     """
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
@@ -4973,10 +4978,11 @@ class Request(_message.Message):
         interactive: _builtins.bool | None = ...,
         queued_at: _builtins.float | None = ...,
         example: Global___TaskInfo | None = ...,
+        submitted_at: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "example", b"example", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "example", b"example", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "example", b"example", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "example", b"example", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
@@ -5004,6 +5010,8 @@ class Request(_message.Message):
     _WhichOneofArgType__same_is_preferred: _TypeAlias = _typing.Literal["_same_is_preferred", b"_same_is_preferred"]  # noqa: Y015
     _WhichOneofReturnType__service: _TypeAlias = _typing.Literal["service"]  # noqa: Y015
     _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
+    _WhichOneofReturnType__submitted_at: _TypeAlias = _typing.Literal["submitted_at"]  # noqa: Y015
+    _WhichOneofArgType__submitted_at: _TypeAlias = _typing.Literal["_submitted_at", b"_submitted_at"]  # noqa: Y015
     _WhichOneofReturnType__surge: _TypeAlias = _typing.Literal["surge"]  # noqa: Y015
     _WhichOneofArgType__surge: _TypeAlias = _typing.Literal["_surge", b"_surge"]  # noqa: Y015
     _WhichOneofReturnType__waiting: _TypeAlias = _typing.Literal["waiting"]  # noqa: Y015
@@ -5034,6 +5042,8 @@ class Request(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__same_is_preferred) -> _WhichOneofReturnType__same_is_preferred | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__service) -> _WhichOneofReturnType__service | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__submitted_at) -> _WhichOneofReturnType__submitted_at | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__surge) -> _WhichOneofReturnType__surge | None: ...
     @_typing.overload

@@ -5,6 +5,13 @@ start time is certain if tasks with time limits will free enough resources. Othe
 an estimate, which assumes that each task without a limit is halfway through its run. Services are
 never expected to exit.
 
+A booking keeps free resources idle only while its start is *near*. Suppose that a job needs all 8
+GPUs of a server on which one GPU has been training for three days. The start is three days away, so
+other work may use the seven idle GPUs, and the job only keeps its place in the queue. Keeping the
+GPUs idle would gain the job nothing, and would stop the whole lab for days. "Near" grows with the
+time that the job has waited, so it outlasts any finite task, and the job starts in the end. A
+certain start always counts as near, because users plan with it.
+
 Once a task has a booking, later tasks may not book any agent that the task could use. A *small*
 task, which is no larger than any other, is the exception. The next exit makes room for a small
 task, so it has nothing to collect. If a backlog of small tasks kept larger tasks from booking, the
@@ -18,6 +25,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from master.allocator.holds import kept_from_cpu_work
@@ -48,9 +56,10 @@ _MAX_SEARCHES: Final = 8
 # How often to recompute an estimated start time. The interval is the time waited so far, divided by
 # this number.
 _REVIEWS: Final = 8
-# A booking of several agents or of quota lapses after this time, unless time limits guarantee its
-# start.
-_LAPSE_S: Final = 36 * 3600.0
+_MIN_REVIEW_S: Final = 60.0
+# An estimated start is near if it is within _NEAR_S, or within _NEAR_PART of the time waited.
+_NEAR_S: Final = 4 * 3600.0
+_NEAR_PART: Final = 1 / 20
 
 
 class Booker:
@@ -90,9 +99,27 @@ class Booker:
             if self.is_smallest_waiting(wait):
                 self._small_owners.add(wait.contender.owner)
             is_allowed = is_allowed and wait.contender.owner not in self._small_owners
+        if not verdict.is_entitled and self._would_be_preempted(wait):
+            return
         if is_allowed and policy.reach.can_fit(wait.contender, wait.need, wait.together, mask):
             self._searches += 1
             self._book_on(mask, wait, verdict)
+
+    def _would_be_preempted(self, wait: Wait) -> bool:
+        """Return whether work beyond its fair share would lose its resources once it had started.
+
+        Such work does not book. It would idle resources, start and be preempted, over and over.
+        """
+        if wait.need.preemptible:
+            return True
+        has_wait = self._model.policy.options.fair_share_wait_s < math.inf
+        return has_wait and covers(self._held_by_user(wait), wait.size)
+
+    def _held_by_user(self, wait: Wait) -> Quantities:
+        held: dict[str, int] = {}
+        for pool in self._model.policy.pools:
+            add(held, pool.shares.path(*wait.contender.pair)[-2].held)
+        return held
 
     def is_smallest_waiting(self, wait: Wait) -> bool:
         """Return whether no other waiting task is smaller than the task or gang of `wait`."""
@@ -104,30 +131,28 @@ class Booker:
 
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model = self._model
-        search = self._soonest(mask, wait, wait.gave_up_s)
-        is_wide = len(search.bookings) > 1 or (search.bookings and search.is_for_rule)
-        if is_wide and search.is_guess:
-            # A later attempt lasts as long as the wait before it, and so outlasts any finite task.
-            booked_s = min(wait.booked_s, model.now_s)
-            waited_s = booked_s - wait.since_s if wait.gave_up_s > -math.inf else 0.0
-            lapses_s = booked_s + max(_LAPSE_S, waited_s)
-            if lapses_s <= model.now_s:
-                search, verdict.gives_up = self._soonest(mask, wait, model.now_s), True
-            else:
-                self.wake_s = min(self.wake_s, lapses_s)
-        if not search.bookings or (search.is_guess and any(b.charged for b in search.bookings)):
-            waited_s = max(model.now_s - wait.since_s, 60.0)
+        search = self._search(mask, wait)
+        if not search.bookings or search.is_guess:
+            waited_s = max(model.now_s - wait.waiting_s, _MIN_REVIEW_S)
             self.wake_s = min(self.wake_s, model.now_s + waited_s / _REVIEWS)
         if not search.bookings:
             return
         first = verdict.future = search.bookings[0]
         is_small = _is_smallest(model, wait, (each.task.resources for each in search.releases))
         verdict.turn, verdict.is_small = self._searches, is_small and self.is_smallest_waiting(wait)
+        if search.is_for_rule and is_small:
+            # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A
+            # booking would needlessly withhold resources from other roles.
+            return
+        verdict.keeps_booking, verdict.is_near = True, self._is_near(wait, search)
+        # A small task gives its place to a user who holds less, unless there can be no such user.
+        verdict.is_promised = first.is_certain and (
+            wait.is_promised or not verdict.is_small or not any(self._held_by_user(wait).values())
+        )
+        if search.is_guess:
+            change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
+            self.wake_s = min(self.wake_s, model.now_s + change_s)
         if search.is_for_rule:
-            if is_small:
-                # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A
-                # booking would needlessly withhold resources from other roles.
-                return
             self._by_role[wait.contender.role] = first
         elif verdict.is_small:
             self._small_agents |= mask
@@ -138,11 +163,39 @@ class Booker:
             self._by_agents.append((mask, first))
             for booking in search.bookings:
                 _keep_gpu_parts(booking, model.site(booking.agent_id))
-        verdict.keeps_booking = True
+        if not verdict.is_near:
+            for booking in search.bookings:
+                booking.kept, booking.charged, booking.slack = {}, {}, {}
         model.book(search.bookings)
 
-    def _soonest(self, mask: Mask, wait: Wait, gave_up_s: float) -> _Search:
-        """Search for the earliest start. A certain start beats an estimate of the same time."""
+    def _near_until_s(self, wait: Wait) -> float:
+        """Return the latest estimated start for which resources are kept idle."""
+        now_s = self._model.now_s
+        return now_s + max(_NEAR_S, (now_s - wait.waiting_s) * _NEAR_PART)
+
+    def _is_near(self, wait: Wait, search: _Search) -> bool:
+        return not search.is_guess or search.start_s <= self._near_until_s(wait)
+
+    def _search(self, mask: Mask, wait: Wait) -> _Search:
+        """Search for the start to book. A certain start beats an estimate of the same time."""
+        searches = self._searches_on(mask, wait)
+        certain = [each for each in searches if each.bookings and not each.is_guess]
+        if wait.is_promised and certain:
+            return min(certain, key=attrgetter("start_s"))
+        best = min(searches, key=attrgetter("start_s", "is_guess"))
+        booked = {each.agent_id for each in best.bookings}
+        if wait.is_near and not wait.is_small and best.is_guess and not booked <= set(wait.agents):
+            # A near booking stays where it is. Agents that keep starting tasks always look younger
+            # than the booked ones, so it would chase them, and give up what it has collected.
+            reach = self._model.policy.reach
+            own = reach.mask_of(each.agent for each in self._model.sites_for(wait, wait.agents))
+            for each in self._searches_on(mask & own, wait):
+                if each.bookings and self._is_near(wait, each):
+                    return each
+        return best
+
+    def _searches_on(self, mask: Mask, wait: Wait) -> list[_Search]:
+        """Search for a certain start and for an estimated one, in each area that may be used."""
         model, areas, searches = self._model, [mask], list[_Search]()
         if wait.need.same and not wait.need.same_is_preferred:
             areas = topology.areas_to_free(model, wait, Counter(), mask)
@@ -150,12 +203,11 @@ class Booker:
         for area in areas:
             agent_ids = self._vacancies.sample(model.policy.reach, area, wait.agents, size)
             sites = model.sites_for(wait, agent_ids)
-            releases = sorted(
-                _releases(model, wait, sites, gave_up_s), key=lambda r: (r.at_s, -r.task.since_s)
-            )
-            kinds = {each.is_guess for each in releases} or {False}
-            searches += (_Search(model, wait, sites, releases, is_guess=each) for each in kinds)
-        return min(searches, key=lambda each: (each.run(), each.is_guess))
+            releases = sorted(_releases(model, sites), key=lambda r: (r.at_s, -r.task.since_s))
+            for is_guess in sorted({each.is_guess for each in releases} or {False}):
+                searches.append(search := _Search(model, wait, sites, releases, is_guess))
+                search.run()
+        return searches
 
 
 def _keep_gpu_parts(booking: Booking, site: Site) -> None:
@@ -195,6 +247,7 @@ class _Search:
         is_for_rule: Whether the resources are free, and only a limit or guarantee denies them.
         is_guess: Whether the search also counts on the exits of tasks without a time limit.
         bookings: The result, with one booking per agent. It is empty if the work may never fit.
+        start_s: When the bookings start, or infinity.
     """
 
     def __init__(
@@ -203,6 +256,7 @@ class _Search:
         self._model, self._wait = model, wait
         self.releases, self.is_guess = releases, is_guess
         self.bookings: list[Booking] = []
+        self.start_s = math.inf
         # By agent, `_rooms` has the resources available at the current point of the simulation.
         # `_freed` has the part of those resources that comes from exited tasks.
         self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
@@ -217,11 +271,11 @@ class _Search:
         self._fitting_now = {site: self._fitting(site, room) for site, room in self._rooms.items()}
         self.is_for_rule = sum(self._fitting_now.values()) >= wait.together
 
-    def run(self) -> float:
-        """Find the bookings for the earliest start. Return its time, or infinity."""
+    def run(self) -> None:
+        """Find the bookings for the earliest start."""
         model, mark = self._model, self._model.mark()
         releases = [each for each in self.releases if self.is_guess or not each.is_guess]
-        fitting, start_s, next_try = dict(self._fitting_now), math.inf, 0
+        fitting, next_try = dict(self._fitting_now), 0
         total = sum(fitting.values())
         for number, (at_s, _, task, site) in enumerate(releases, start=1):
             model.expire(task, site)
@@ -236,15 +290,14 @@ class _Search:
             if total < self._wait.together or is_tied or (number <= next_try and not is_last):
                 continue
             if self._is_allowed(counts := self._assign(fitting)):
-                start_s = max(at_s, model.now_s)
-                self.bookings = [self._booking(*each, start_s) for each in counts.items()]
+                self.start_s = max(at_s, model.now_s)
+                self.bookings = [self._booking(*each, self.start_s) for each in counts.items()]
                 self.bookings[0].waits_for = self._awaited(releases[:number])
                 break
             # Checking limits and guarantees is slow, so check less often as more tasks are
             # released.
             next_try = number + number // 10
         model.undo(mark)
-        return start_s
 
     def _awaited(self, releases: list[_Release]) -> list[Tenant]:
         """Return the tasks that must end first. The others would fit beside the booked work."""
@@ -307,29 +360,23 @@ class _Search:
         return booking
 
 
-def _releases(
-    model: Model, wait: Wait, sites: Sequence[Site], gave_up_s: float
-) -> Iterator[_Release]:
+def _releases(model: Model, sites: Sequence[Site]) -> Iterator[_Release]:
     """Yield the expected task exits that a booking may wait for.
 
-    A task without a time limit is assumed to be halfway through its run. Such a task is left out if
-    it was running at `gave_up_s`, because it has already outlasted one booking.
+    A task without a time limit is assumed to be halfway through its run.
     """
     now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
-        # Agents that keep starting tasks always look younger than the booked ones. Without this
-        # minimum, a booking would chase them, and give up what it has collected each time.
-        least_s = 0.0 if agent_id in wait.agents else (now_s - wait.booked_s) / 2
         for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
             if task.short or task.unit.service or (stopped and task in stopped):
                 continue
             if task.until_s < math.inf:
                 yield _Release(task.until_s, False, task, site)
-            elif task.since_s >= gave_up_s:
+            else:
                 # The task's start time may be unknown.
                 age_s = now_s - task.since_s if task.since_s > -math.inf else 0.0
-                yield _Release(now_s + max(age_s, least_s), True, task, site)
+                yield _Release(now_s + age_s, True, task, site)
         for unit in model.units.killed_on(agent_id):
             if unit not in model.stopped:
                 yield _Release(now_s, False, unit.first, site)

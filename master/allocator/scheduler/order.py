@@ -49,7 +49,7 @@ class Order:
         children: dict[_Entry, list[_Entry]] = {}
         for item in items:
             contender = item.contender if isinstance(item, Wait) else item
-            since_s = max(item.since_s, item.started_s) if isinstance(item, Wait) else math.inf
+            since_s = item.waiting_s if isinstance(item, Wait) else math.inf
             *above, framework = shares.path(contender.framework_id, contender.role)
             parent = self._root
             for node in above:

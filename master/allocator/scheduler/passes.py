@@ -203,9 +203,9 @@ class Pass:
 
     def _returns_to_order(self, wait: Wait) -> bool:
         """Return whether a booked task is small, and so takes its turn in the ordinary order."""
-        if wait.is_about_to_launch or not (
-            wait.is_small and self._booker.is_smallest_waiting(wait)
-        ):
+        if wait.is_about_to_launch or wait.is_promised:
+            return False
+        if not (wait.is_small and self._booker.is_smallest_waiting(wait)):
             return False
         # An exit lowers its user's share for a moment, which could let that user go first forever.
         # So once there is room, the order from before the exit holds, unless past usage counts.

@@ -32,7 +32,7 @@ def queue_of(done: Pass, waits: Sequence[Wait]) -> list[Queued]:
 
 def _entry(done: Pass, wait: Wait) -> Queued:
     reason, verdict = summarize(done, wait), done.verdicts.get(wait)
-    entry = Queued(wait.contender.framework_id, wait.need, wait.count, wait.since_s, reason)
+    entry = Queued(wait.contender.framework_id, wait.need, wait.count, wait.submitted_s, reason)
     if verdict is None or (future := verdict.future) is None:
         return entry
     idle: dict[str, int] = {}
@@ -42,5 +42,5 @@ def _entry(done: Pass, wait: Wait) -> Queued:
     if idle.get(wait.main_resource(done.model.policy.view.cluster_total())):
         entry = replace(entry, idle=idle, idle_since_s=wait.booked_s)
     return replace(
-        entry, start_s=future.start_s, is_certain=future.is_certain, waits_for=future.waits_for
+        entry, start_s=future.start_s, is_certain=verdict.is_promised, waits_for=future.waits_for
     )

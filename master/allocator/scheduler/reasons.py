@@ -133,7 +133,7 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         if "early" in verdict.refusals:
             return
     if verdict.future is not None:
-        yield _start(done, verdict.future)
+        yield _start(done, verdict, verdict.future)
     elif verdict.ahead is not None and verdict.obstacle == "nothing-free":
         yield _behind(done, wait, verdict.ahead)
 
@@ -185,10 +185,12 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     return f"{text} (a guarantee for its role would start it at once)"
 
 
-def _start(done: Pass, booking: Booking) -> str:
+def _start(done: Pass, verdict: Verdict, booking: Booking) -> str:
     if not booking.is_certain:
         return "it is next in line, and starts when tasks without a time limit have ended"
     left = format_duration(max(1.0, booking.start_s - done.model.now_s))
+    if not verdict.is_promised:
+        return f"it is next in line, and starts within {left} unless a user who holds less comes"
     return f"it is next in line, and starts in at most {left}, by the time limits of running tasks"
 
 

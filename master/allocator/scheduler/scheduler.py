@@ -329,8 +329,9 @@ class Scheduler:
             wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
             if verdict.future is not None:
                 wait.turn, wait.is_small = verdict.turn, verdict.is_small
-            if verdict.gives_up:
-                wait.gave_up_s, wait.booked_s = now_s, now_s if is_booked else math.inf
+                wait.is_near, wait.is_promised = verdict.is_near, verdict.is_promised
+            elif not is_booked:
+                wait.is_near = wait.is_promised = False
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
             # A new loan frees its CPUs right after this pass, and must keep its turn until then.

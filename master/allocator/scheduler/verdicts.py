@@ -27,7 +27,8 @@ class Verdict:
         future: One of the per-agent bookings for a future start, if a start was booked.
         turn: The position of `future` among the future bookings of the pass.
         is_small: Whether no running or waiting task is smaller than the booked task.
-        gives_up: Whether a booking of several agents has just lapsed.
+        is_near: Whether `future` is near enough to keep resources idle.
+        is_promised: Whether time limits guarantee `future`, and nothing may overtake it.
         ahead: Another request's future booking, on agents that these tasks could use.
     """
 
@@ -45,7 +46,8 @@ class Verdict:
     turn: int = 0
     keeps_booking: bool = False
     is_small: bool = False
-    gives_up: bool = False
+    is_near: bool = False
+    is_promised: bool = False
     ahead: Booking | None = None
 
     def block_like(self, same: Verdict) -> None:

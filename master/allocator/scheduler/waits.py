@@ -63,7 +63,8 @@ class Wait:
         booked_s: When a future start was booked. The value is kept until a task starts.
         turn: The position of that booking in the last pass, which breaks ties in `booked_s`.
         is_small: Whether no running task was smaller than the booked task. See `future`.
-        gave_up_s: When a booking of several agents lapsed because it had waited too long.
+        is_near: Whether the booked start is near enough to keep resources idle. See `future`.
+        is_promised: Whether time limits guarantee the booked start, and nothing may overtake it.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
@@ -90,7 +91,8 @@ class Wait:
     booked_s: float = math.inf
     turn: int = 0
     is_small: bool = False
-    gave_up_s: float = -math.inf
+    is_near: bool = False
+    is_promised: bool = False
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
@@ -136,6 +138,17 @@ class Wait:
         """The time that orders one user's equally important work."""
         return self.since_s if self.need.queued_s is None else self.need.queued_s
 
+    @property
+    def submitted_s(self) -> float:
+        """When the tasks were submitted. Unlike `since_s`, this survives a restart."""
+        declared_s = self.need.submitted_s
+        return self.since_s if declared_s is None else min(declared_s, self.since_s)
+
+    @property
+    def waiting_s(self) -> float:
+        """Since when the next task has been the first of its `Need` to wait."""
+        return max(self.submitted_s, self.started_s)
+
     def main_resource(self, total: Quantities) -> str:
         """Return "gpus" if a task needs any, and otherwise its dominant resource."""
         return max(self.size, key=lambda n: (n == "gpus", dominant({n: self.size[n]}, total)))
@@ -156,6 +169,7 @@ class Wait:
         if started and not need.gang:
             self.paid = max(self.freeing, self.paid - started)
             self.booked_s = self.ready_s = math.inf
+            self.is_near = self.is_promised = False
         if started or (need.count != self.need.count and not self.is_guess):
             self.lapsed_until_s = -math.inf
         self.has_grown |= count > self.count and not self.is_guess
@@ -167,6 +181,7 @@ class Wait:
         self.lapsed_until_s = now_s + LAPSE_S
         self.paid, self.freeing, self.agents = 0, 0, ()
         self.booked_s = self.ready_s = self.entitled_s = math.inf
+        self.is_near = self.is_promised = False
 
 
 class _Unmet(NamedTuple):

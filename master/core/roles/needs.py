@@ -83,8 +83,9 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
             check_id("requests.agent_id", item.agent_id.value)
         _check_placement(item)
         check_priority("requests.priority", item.priority)
-        if not math.isfinite(item.queued_at):
-            raise InvalidValue("requests.queued_at", item.queued_at, "must be a finite number")
+        for name, time_s in (("queued_at", item.queued_at), ("submitted_at", item.submitted_at)):
+            if not math.isfinite(time_s):
+                raise InvalidValue(f"requests.{name}", time_s, "must be a finite number")
         role = item.role
         if (item.HasField("role") or not framework.roles) and role not in framework.roles:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
@@ -152,6 +153,7 @@ def need_of(item: pb.Request, role: str, clock_offset_s: float = 0.0) -> alloc.N
         item.same_is_preferred,
         item.interactive,
         item.queued_at + clock_offset_s if item.HasField("queued_at") else None,
+        item.submitted_at + clock_offset_s if item.HasField("submitted_at") else None,
     )
 
 

@@ -75,9 +75,15 @@ def _queued_s(job: Job) -> float | None:
     """Return the time that orders a batch job among its owner's waiting jobs."""
     if job.submission is not None and job.submission.front_s:
         return -job.submission.front_s
+    if (submitted_s := _submitted_s(job)) is None:
+        return None
+    return submitted_s + (job.submission.nice * _NICE_S if job.submission else 0)
+
+
+def _submitted_s(job: Job) -> float | None:
+    """Return the stored time at which a batch job's first waiting run entered the queue."""
     runs = [want.run for want in job.wants if want.run] or job.active_runs
-    later_s = job.submission.nice * _NICE_S if job.submission else 0
-    return (runs[0].queued_s or runs[0].start_s) + later_s if runs else None
+    return (runs[0].queued_s or runs[0].start_s) if runs else None
 
 
 def on_commit(s: State, framework: Framework) -> None:
@@ -185,6 +191,7 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         same_is_preferred=same_is_preferred,
         interactive=job.spec.interactive,
         queued_s=_queued_s(job),
+        submitted_s=_submitted_s(job),
     )
 
 
