@@ -511,6 +511,25 @@ class Standing:
 
 
 @dataclass(frozen=True, slots=True)
+class Place:
+    """The place of waiting work that has booked a later start, which survives a restart.
+
+    Attributes:
+        need: The name of the `Need`.
+        booked_s: The monotonic time of the booking. An earlier booking is served first.
+        is_promised: Whether time limits guarantee the start.
+        agent_ids: The agents on which free resources are kept for the work.
+    """
+
+    framework_id: str
+    role: str
+    need: str
+    booked_s: float
+    is_promised: bool
+    agent_ids: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Queued:
     """The waiting tasks of one `Need`, as an entry of the queue. Times are on the monotonic clock.
 
@@ -803,6 +822,13 @@ class Allocator(ABC):
         The result changes only in `allocate` and `claim_gate`.
         """
         return {}
+
+    def places(self) -> Sequence[Place]:
+        """Return the places that the last cycle has booked, for the master to store."""
+        return ()
+
+    def restore_place(self, place: Place) -> None:  # noqa: B027 (optional to override)
+        """Give a place back to work that was declared again after a restart."""
 
     def waiting_since_s(self) -> float:
         """Return the time since which tasks have been waiting for resources, or infinity.

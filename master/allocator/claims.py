@@ -97,6 +97,8 @@ class Gate:
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         headroom, agent = self._headroom, self._agents[agent_id]
+        if not agent.active:
+            return Skip("held", agent.why_inactive, agent_id)
         if not (self._is_restricted or available.has_reserved or headroom.holds.may_apply(agent)):
             return None
         headroom.claim_ends_s = self._ends_s

@@ -61,6 +61,7 @@ from mesos_py.allocation import (
     PassedOver,
     PastUsage,
     Pause,
+    Place,
     PolicyChanged,
     Queued,
     Refusal,
@@ -538,6 +539,13 @@ class Engine(Allocator):
 
     def outlooks(self) -> Mapping[str, Outlook]:
         return self.scheduler.outlooks
+
+    def places(self) -> Sequence[Place]:
+        return self.scheduler.places
+
+    def restore_place(self, place: Place) -> None:
+        self.scheduler.waits.restored.append(place)
+        self.scheduler.is_stale = True
 
     def waiting_since_s(self) -> float:
         return self.scheduler.waiting_since_s

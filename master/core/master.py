@@ -47,6 +47,7 @@ from master.core.offers import (
     resource_operations,
     revocation,
 )
+from master.core.queue import places
 from master.core.roles import guarantees, needs, past_usage, plans, policies
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
@@ -400,7 +401,10 @@ class Master:
         earmarks.advance_touched(c, now)
         # The cycle must see the loans that the allocator chose before a transaction.
         loans.apply_plans(c, now)
+        if c.places.awaited:
+            places.restore_returned(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
+        places.follow(c, now)
         c.allocation.wanted_since_s = c.allocation.postponed_s = None
         offer_lifecycle.make_offers(c, grants, now)
         inverse_offers.send_pending(c, now)
@@ -442,6 +446,8 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "calendar": reservations.review,
     "usage": past_usage.sample,
     "usage-store": past_usage.store,
+    "places-store": places.store,
+    "places-expiry": places.expire,
     "earmarks": earmarks.advance,
     "guarantees": guarantees.push,
     "plan": plans.on_clock,

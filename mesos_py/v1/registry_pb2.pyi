@@ -186,6 +186,65 @@ class PastUsage(_message.Message):
 Global___PastUsage: _TypeAlias = PastUsage  # noqa: Y015
 
 @_typing.final
+class Places(_message.Message):
+    """Record `queue-places`: the waiting work that has booked a later start."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        ROLE_FIELD_NUMBER: _builtins.int
+        NEED_FIELD_NUMBER: _builtins.int
+        BOOKED_AT_FIELD_NUMBER: _builtins.int
+        IS_PROMISED_FIELD_NUMBER: _builtins.int
+        AGENT_IDS_FIELD_NUMBER: _builtins.int
+        framework_id: _builtins.str
+        role: _builtins.str
+        need: _builtins.str
+        """The name of the request."""
+        booked_at: _builtins.float
+        """A Unix time."""
+        is_promised: _builtins.bool
+        @_builtins.property
+        def agent_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """The agents on which free resources are kept for the work."""
+
+        def __init__(
+            self,
+            *,
+            framework_id: _builtins.str = ...,
+            role: _builtins.str = ...,
+            need: _builtins.str = ...,
+            booked_at: _builtins.float = ...,
+            is_promised: _builtins.bool = ...,
+            agent_ids: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "booked_at", b"booked_at", "framework_id", b"framework_id", "is_promised", b"is_promised", "need", b"need", "role", b"role"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___Places.Entry]: ...
+    def __init__(
+        self,
+        *,
+        entries: _abc.Iterable[Global___Places.Entry] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Places: _TypeAlias = Places  # noqa: Y015
+
+@_typing.final
 class Cluster(_message.Message):
     """Record `cluster`: the identity of the cluster, which a backup and a restore preserve.
     See master/core/agents/identity.py.

@@ -12,7 +12,7 @@ from master.allocator.scheduler.notices import Notice
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import Cause, Policy
 from master.allocator.scheduler.waits import Wait
-from mesos_py.allocation import Outlook
+from mesos_py.allocation import Outlook, Place
 
 
 def calendar_of(done: Pass) -> Calendar:
@@ -79,6 +79,17 @@ def _account_for_offers(done: Pass, calendar: Calendar, agent_id: str) -> None:
         if booking.kept or booking.state is not State.FUTURE:
             booking.charged = least(booking.kept, free)
         free = subtract(free, booking.kept)
+
+
+def places_of(done: Pass) -> list[Place]:
+    """List the work that nothing may overtake. Call this once each `Wait` has been updated."""
+    places = []
+    for wait, verdict in done.verdicts.items():
+        if verdict.keeps_booking and (wait.is_promised or not wait.is_small):
+            agent_ids = tuple(sorted(wait.agents)) if wait.is_near else ()
+            owner = *wait.contender.pair, wait.need.name
+            places.append(Place(*owner, wait.booked_s, wait.is_promised, agent_ids))
+    return places
 
 
 def notices_of(done: Pass) -> Iterator[Notice]:

@@ -26,7 +26,15 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.waits import Guess, Wait, Waits
 from master.allocator.scheduler.windows import Timeline
 from master.allocator.sorter import OnFailure
-from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Grant, Outlook, Pause
+from mesos_py.allocation import (
+    AgentRow,
+    AllocatorOptions,
+    ClusterView,
+    Grant,
+    Outlook,
+    Pause,
+    Place,
+)
 from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
@@ -67,6 +75,7 @@ class Scheduler:
         wake_s: When the next pass is due even if nothing changes.
         due: The bookings to offer even if the framework declined earlier. The caller clears this.
         pauses: The changes to loans that the master has yet to fetch and clear.
+        places: The work that has booked a later start, and keeps its place until it starts.
         lapses: The number of times that a framework left resources preempted for it unused.
     """
 
@@ -95,6 +104,7 @@ class Scheduler:
         self.is_stale = False
         self.wake_s = math.inf
         self.due: list[Booking] = []
+        self.places: Sequence[Place] = ()
         self.lapses = 0
         self._options = options
         self._roster = roster
@@ -134,7 +144,7 @@ class Scheduler:
             rules.begin(view, ())
             self._apply(done, now_s, may_preempt=may_preempt)
         else:
-            self.calendar, self.outlooks = Calendar(), {}
+            self.calendar, self.outlooks, self.places = Calendar(), {}, ()
             self.waiting_since_s = min((each.since_s for each in waits), default=math.inf)
         offerable = (b.agent_id for b in self.calendar if b.is_offerable and b.owner.contending)
         return [*before.differences(self.calendar), *offerable]
@@ -290,6 +300,7 @@ class Scheduler:
             if self.victim_policy is not None:
                 self.notices.new += revocations_for(results.offers_in_the_way(done, self.calendar))
         self._remember(done, now_s)
+        self.places = results.places_of(done)
         wake_s = max(done.wake_s, self._round_s)
         has_started = any(each.state in _PLACED for each in self.calendar)
         if has_started or self.notices or wake_s <= now_s:

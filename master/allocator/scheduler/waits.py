@@ -12,7 +12,7 @@ from master.allocator.needs import RUNNING, Rank, allocated, unmet
 from master.allocator.quantities import Quantities, add, covers, dominant
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
-from mesos_py.allocation import ClusterView, Need, Tenant
+from mesos_py.allocation import ClusterView, Need, Place, Tenant
 from mesos_py.model.task_units import MAX_SHORT_LIMIT_S
 from mesos_py.resources import Resources
 
@@ -203,6 +203,8 @@ class Waits:
         self._expected: dict[Contender, dict[str, int]] = {}
         # The frameworks that have declined an offer since the last refresh.
         self.declined: set[Contender] = set()
+        # The places that the next refresh gives back to their work.
+        self.restored: list[Place] = []
 
     def __iter__(self) -> Iterator[Wait]:
         return iter(self._waits.values())
@@ -258,7 +260,19 @@ class Waits:
             wait.update(need, need.count, launched)
             self._waits[key] = wait
         self.declined.clear()
+        while self.restored:
+            self._restore(self.restored.pop())
+            changed = True
         return changed or any(not wait.is_guess for wait in before.values())
+
+    def _restore(self, place: Place) -> None:
+        owner = place.framework_id, place.role, place.need
+        for wait in self:
+            if (*wait.contender.pair, wait.need.name) == owner:
+                wait.booked_s, wait.is_promised = place.booked_s, place.is_promised
+                wait.agents, wait.is_near = place.agent_ids, bool(place.agent_ids)
+                wait.is_small = False
+                return
 
     def claimed(self, contender: Contender, need_name: str, amounts: Quantities) -> None:
         """Record that a transaction has launched a task for the `Need` named `need_name`."""

@@ -15,6 +15,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from master.core.agents import liveness, registry_record
+from master.core.queue import places
 from master.core.roles import past_usage
 from master.core.roles.policies import read_role
 from master.core.state import calendar
@@ -28,6 +29,7 @@ from master.core.state.registry import (
     FRAMEWORK_OWNER,
     MAINTENANCE,
     PAST_USAGE,
+    PLACES,
     PLAN,
     PLAN_CLOCK,
     RESTORATION,
@@ -61,6 +63,7 @@ _SINGLE_RECORDS: Final[dict[str, Callable[[bytes], object]]] = {
     PLAN_CLOCK: pb.TimeInfo.FromString,
     MAINTENANCE: lambda value: Machines(reg.Maintenance.FromString(value)),
     PAST_USAGE: lambda value: past_usage.read(reg.PastUsage.FromString(value)),
+    PLACES: lambda value: places.read(reg.Places.FromString(value)),
 }
 
 
@@ -89,6 +92,7 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
     _restore_policies(c)
     _restore_agents(c, found, now)
     c.owners.restore(now)
+    places.recover(c, now)
     pause_offers(c, now)
 
 

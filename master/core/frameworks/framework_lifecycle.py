@@ -8,6 +8,7 @@ from functools import partial
 
 from master.core.frameworks import rights, standbys
 from master.core.offers import inverse_offers, loans, offer_lifecycle, operation_status, revocation
+from master.core.queue import places
 from master.core.roles import guarantees, needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
@@ -219,6 +220,7 @@ def _admit(
     _record_caller(c, framework, c.caller(link), subscription, now)
     attempt = _attempt_of(call, framework.caller)
     if not attempt.instance or attempt.instance != framework.stream_attempt.instance:
+        places.await_framework(c, framework_id, now)
         needs.forget(framework)
     if attempt.instance != framework.stream_attempt.instance:
         revocation.clear_responses(c, framework)
@@ -431,6 +433,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     framework = c.frameworks[framework_id]
     framework.link = None
     framework.requests = []
+    places.await_framework(c, framework_id, now)
     watch.stop(c, framework)
     offer_lifecycle.drop_all(c, framework.offers, "the framework disconnected", now, notify=False)
     offer_lifecycle.resume_offers(c, framework, now)
@@ -503,6 +506,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     framework.executors.clear()
     operation_status.forget_framework(c, framework, now)
     framework.requests = []
+    places.forget_framework(c, framework_id, now)
     needs.forget(framework)
     c.timers.cancel(("failover", framework_id))
     c.timers.cancel(("heartbeat", framework_id))

@@ -19,6 +19,7 @@ from master.core.state.observer import Observer
 from master.core.state.outbox import Decoder, EncodedOutbox, Outbox
 from master.core.state.owners import Owners
 from master.core.state.past_usage import UsageMeans
+from master.core.state.places import Places
 from master.core.state.plans import Plans
 from master.core.state.records import (
     Admission,
@@ -209,7 +210,7 @@ class Cluster:
         self.machines = self.latest_machines = Machines()
         # The durable advance reservations, and the latest ones including pending writes.
         self.calendar = self.latest_calendar = Calendar()
-        self.windows = Windows()
+        self.windows, self.places = Windows(), Places()
         self.past_usage = UsageMeans(half_s) if (half_s := options.usage_half_life_s) else None
         self.inverse = InverseOfferState()
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
@@ -375,7 +376,7 @@ class Cluster:
 
     def publish_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
         """Publish the agent's current state to the allocator and the observer."""
-        why = agent.why_inactive
+        why = agent.why_inactive or self.places.why_closed(agent.agent_id)
         reachable = agent.connected and not agent.leaving
         windows = self.windows.of(agent, self.calendar, now)
         if windows or self.windows.awaits_agents:

@@ -31,6 +31,7 @@ JOBS: Final = "jobs/"
 # Advance reservations.
 CALENDAR: Final = "calendar/"
 PAST_USAGE: Final = "past-usage"
+PLACES: Final = "queue-places"
 CLUSTER: Final = "cluster"
 RESTORATION: Final = "restoration"
 
