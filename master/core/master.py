@@ -47,8 +47,7 @@ from master.core.offers import (
     resource_operations,
     revocation,
 )
-from master.core.queue import places
-from master.core.roles import guarantees, needs, past_usage, plans, policies
+from master.core.roles import guarantees, needs, past_usage, places, plans, policies
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Agent, Task

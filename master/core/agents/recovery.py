@@ -15,8 +15,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from master.core.agents import liveness, registry_record
-from master.core.queue import places
-from master.core.roles import past_usage
+from master.core.roles import past_usage, places
 from master.core.roles.policies import read_role
 from master.core.state import calendar
 from master.core.state.cluster import Cluster

@@ -8,8 +8,7 @@ from functools import partial
 
 from master.core.frameworks import rights, standbys
 from master.core.offers import inverse_offers, loans, offer_lifecycle, operation_status, revocation
-from master.core.queue import places
-from master.core.roles import guarantees, needs, plans
+from master.core.roles import guarantees, needs, places, plans
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
 from master.core.tasks import kills, leftovers

@@ -1,1 +1,1 @@
-"""The queue: its listing, and the first places, which survive a restart."""
+"""The listing of running and waiting work. Nothing here changes state."""

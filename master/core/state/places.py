@@ -1,4 +1,4 @@
-"""The master's record of the first places in the queue. See `master.core.queue.places`."""
+"""The master's record of the first places in the queue. See `master.core.roles.places`."""
 
 from __future__ import annotations
 
