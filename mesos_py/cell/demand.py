@@ -12,7 +12,7 @@ from mesos_py.cell.job import Job
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.model.task_states import TASK_UNKNOWN, TASK_UNREACHABLE, TERMINAL
-from mesos_py.model.task_units import UnitLabels, unit_labels
+from mesos_py.model.task_units import UnitLabels, is_preemptible, unit_labels
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need, requests_of
 from mesos_py.v1.cell_pb2 import CommitResult
@@ -20,8 +20,6 @@ from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
 # An upper bound on the protobuf tag and length bytes that precede each `Need` in a call.
 _FRAMING_BYTES: Final = 4
-# The master treats a task whose `revocation_cost` is below this value as preemptible.
-_CHEAP_S: Final = 60.0
 
 NeedFor: TypeAlias = Callable[[Job, TaskInfo], Need | None]
 
@@ -97,7 +95,7 @@ def default_need(job: Job, task: TaskInfo) -> Need | None:
         max_task_s=max(0, task.max_completion_time.nanoseconds) / 1e9 or None,
         priority=unit.priority,
         service=bool(unit.service),
-        preemptible=task.HasField("revocation_cost") and task.revocation_cost < _CHEAP_S,
+        preemptible=task.HasField("revocation_cost") and is_preemptible(task.revocation_cost),
     )
 
 

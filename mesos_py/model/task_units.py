@@ -30,6 +30,8 @@ LABELS: Final = (
 # The longest time limit of a short task, which may borrow the CPUs of other tasks. The value is ten
 # minutes plus the default grace period, which `run` and jobs add to the time limit.
 MAX_SHORT_LIMIT_S: Final = 610.0
+# A task that declares a `revocation_cost` below this value is preemptible.
+_CHEAP_COST: Final = 60.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
@@ -66,6 +68,10 @@ class UnitLabels(NamedTuple):
 def is_short(limit_s: float | None) -> bool:
     """Return whether a task's time limit is short enough to borrow the CPUs of other tasks."""
     return limit_s is not None and limit_s <= MAX_SHORT_LIMIT_S
+
+
+def is_preemptible(revocation_cost: float | None) -> bool:
+    return revocation_cost is not None and revocation_cost < _CHEAP_COST
 
 
 def check_priority(field: str, value: object) -> int:

@@ -88,7 +88,9 @@ class Reservation(_message.Message):
     @_builtins.property
     def start(self) -> _types_pb2.TimeInfo: ...
     @_builtins.property
-    def end(self) -> _types_pb2.TimeInfo: ...
+    def end(self) -> _types_pb2.TimeInfo:
+        """Without an end, the reservation lasts until it is deleted."""
+
     @_builtins.property
     def lead(self) -> _types_pb2.DurationInfo:
         """For this long before the start, other roles' tasks without a time limit are kept away.

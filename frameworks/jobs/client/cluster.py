@@ -85,13 +85,16 @@ class TimeLimits:
 
 @dataclass
 class Reservation:
-    """An advance reservation for a role and its descendants. Times are Unix times."""
+    """An advance reservation for a role and its descendants.
+
+    Times are Unix times. `end_time` is None if the reservation lasts until it is deleted.
+    """
 
     name: str
     role: str
     active: bool
     start_time: float
-    end_time: float
+    end_time: float | None
     hosts: list[str]
 
 
@@ -161,7 +164,7 @@ class ClusterCalls(Connection):
                 role=each.role,
                 active=status.active,
                 start_time=each.start.nanoseconds / 1e9,
-                end_time=each.end.nanoseconds / 1e9,
+                end_time=each.end.nanoseconds / 1e9 if each.HasField("end") else None,
                 hosts=sorted({place.hostname for place in each.placements} or each.hosts),
             )
             for status in self._repeat(lambda: self._operator.advance_reservations())  # noqa: PLW0108

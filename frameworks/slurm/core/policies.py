@@ -38,7 +38,8 @@ def in_reservation(
 
 
 def _facts(each: Reservation) -> tuple[str, ...]:
-    state, length_s = "ACTIVE" if each.active else "INACTIVE", each.end_time - each.start_time
+    state = "ACTIVE" if each.active else "INACTIVE"
+    length_s = None if each.end_time is None else each.end_time - each.start_time
     times = date_text(each.start_time), date_text(each.end_time), values.duration_text(length_s)
     return each.name, state, *times, ",".join(each.hosts)
 

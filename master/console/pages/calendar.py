@@ -51,7 +51,7 @@ def _row(reservation: Reservation, status: cal.Status) -> Json:
         "role": reservation.role,
         "state": "active" if status.active else "scheduled",
         "start": reservation.start_s,
-        "end": reservation.end_s,
+        "end": reservation.end_s if reservation.end_s < math.inf else None,
         "count": reservation.count,
         "resources": amounts(reservation.bundle.scalars) or None,
         "hosts": list(_hosts(reservation)),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
@@ -56,8 +57,8 @@ def check_hosts(c: Cluster, room: Room) -> list[Obstacle]:
 
 def _why_booked(booked: Booked) -> str:
     other = booked.reservation
-    period = f"{format_time(other.start_s)} to {format_time(other.end_s)}"
-    return f"is already booked for role {other.role!r} from {period}"
+    end = f"to {format_time(other.end_s)}" if other.end_s < math.inf else "without an end"
+    return f"is already booked for role {other.role!r} from {format_time(other.start_s)} {end}"
 
 
 # --- Bundles -------------------------------------------------------------------------------------

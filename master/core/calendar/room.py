@@ -19,6 +19,7 @@ from master.core.state.windows import maintenance_times
 from mesos_py.allocation import AgentRow
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_names
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.policy import is_under
 from mesos_py.v1 import types_pb2 as pb
 
@@ -163,7 +164,7 @@ class Room:
     def staying(self, agent: Agent) -> list[Obstacle]:
         """Return other roles' allocations that outlast the reservation's start, youngest first.
 
-        Resources that a role uses within its own reservation on the agent are excluded.
+        Preemptible tasks are excluded, as is what a role uses within its own reservation there.
         """
         c, now, found = self._c, self._now, []
         for holder, resources in c.ledger.allocations(agent.agent_id).items():
@@ -173,6 +174,8 @@ class Room:
                 continue
             task = framework.tasks.get(holder.name) if holder.kind == "task" else None
             if holder.kind == "earmark" or (task is not None and task.is_terminating):
+                continue
+            if task is not None and is_preemptible(task.revocation_cost):
                 continue
             until_s = math.inf if task is None else now.wall_s + _left_s(task, now)
             if until_s > self.start_s and (scalars := resources.unreserved.scalars):

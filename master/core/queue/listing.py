@@ -158,7 +158,7 @@ class Listing:
                     name=each.name,
                     role=each.role,
                     start_time=each.start_s,
-                    end_time=each.end_s,
+                    end_time=each.end_s if each.end_s < math.inf else None,
                     hosts=sorted(each.where.hosts),
                     resources=_amounts(times(each.bundle, each.count).scalars),
                 )

@@ -6,6 +6,7 @@ ID. A reservation of resources is bound to agent IDs, and moves if one of its ag
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -36,6 +37,7 @@ class Reservation:
 
     Attributes:
         message: The stored form, which must not be modified.
+        end_s: The end, or infinity if the reservation lasts until it is deleted.
         bundle: The size of one bundle, or EMPTY if whole hosts are booked.
         where: The hosts that are booked, or the agents that bundles may use.
         placed: The number of bundles by agent ID.
@@ -90,11 +92,12 @@ def parse(given: cal.Reservation) -> Reservation:
 
 
 def _parse_times(message: cal.Reservation) -> tuple[float, float, float]:
-    if not message.HasField("start") or not message.HasField("end"):
-        raise InvalidValue("end" if message.HasField("start") else "start", "", "is missing")
+    if not message.HasField("start"):
+        raise InvalidValue("start", "", "is missing")
     if not message.HasField("lead"):
         message.lead.nanoseconds = DEFAULT_LEAD_S * 10**9
-    start_s, end_s = message.start.nanoseconds / 1e9, message.end.nanoseconds / 1e9
+    start_s = message.start.nanoseconds / 1e9
+    end_s = message.end.nanoseconds / 1e9 if message.HasField("end") else math.inf
     if start_s < 0:
         raise InvalidValue("start", start_s, "must not be before 1970")
     if end_s <= start_s:

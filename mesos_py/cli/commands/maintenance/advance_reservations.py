@@ -24,7 +24,7 @@ OPTIONS: Final = {"name": "NAME", "attributes": "--attribute"} | {
 
 def from_options(options: Mapping[str, Any], now: float) -> Reservation:
     """Build a reservation from the options of `calendar create`. The master validates the rest."""
-    if (options["duration_s"] is None) == (options["end"] is None):
+    if options["duration_s"] is not None and options["end"] is not None:
         raise click.UsageError("specify --duration or --end, but not both")
     if not options["hosts"] and options["resources"] is None:
         raise click.UsageError("specify --hosts, --resources or both")
@@ -32,15 +32,9 @@ def from_options(options: Mapping[str, Any], now: float) -> Reservation:
     start_s = when(options["start"], now, "--start")
     if start_s < now - _START_TOLERANCE_S:
         raise InvalidValue("--start", options["start"], "is in the past; omit it to start now")
-    if (length_s := options["duration_s"]) is not None:
-        end_s, given = start_s + length_s, ("--duration", duration_s.show(length_s))
-    else:
-        end_s, given = when(options["end"], now, "--end"), ("--end", options["end"])
-    if end_s <= start_s:
-        raise InvalidValue(*given, "must put the end after the start")
-    if end_s * 1e9 >= MAX_INTEGER:
-        raise InvalidValue(*given, "must put the end before 2262-04-11")
-    found.start.nanoseconds, found.end.nanoseconds = round(start_s * 1e9), round(end_s * 1e9)
+    found.start.nanoseconds = _nanoseconds(start_s, "--start", options["start"])
+    if options["duration_s"] is not None or options["end"] is not None:
+        found.end.nanoseconds = _end_ns(options, start_s, now)
     found.lead.nanoseconds = min(round(options["lead_s"] * 1e9), MAX_INTEGER)
     found.hosts.extend(host.strip() for text in options["hosts"] for host in text.split(","))
     if options["resources"] is not None:
@@ -56,6 +50,23 @@ def from_options(options: Mapping[str, Any], now: float) -> Reservation:
     return found
 
 
+def _end_ns(options: Mapping[str, Any], start_s: float, now: float) -> int:
+    if (length_s := options["duration_s"]) is not None:
+        end_s, given = start_s + length_s, ("--duration", duration_s.show(length_s))
+    else:
+        end_s, given = when(options["end"], now, "--end"), ("--end", options["end"])
+    if end_s <= start_s:
+        raise InvalidValue(*given, "must put the end after the start")
+    return _nanoseconds(end_s, *given)
+
+
+def _nanoseconds(time_s: float, option: str, value: str) -> int:
+    if time_s * 1e9 >= MAX_INTEGER:
+        what = "start" if option == "--start" else "end"
+        raise InvalidValue(option, value, f"must put the {what} before 2262-04-11")
+    return round(time_s * 1e9)
+
+
 def row(status: Status) -> dict[str, Any]:
     """Convert a reservation's status to the row that tables and `--json` show."""
     each = status.reservation
@@ -65,7 +76,7 @@ def row(status: Status) -> dict[str, Any]:
         "role": each.role,
         "state": "active" if status.active else "scheduled",
         "start": each.start.nanoseconds / 1e9,
-        "end": each.end.nanoseconds / 1e9,
+        "end": each.end.nanoseconds / 1e9 if each.HasField("end") else None,
         "lead": each.lead.nanoseconds / 1e9,
         "resources": rows.resources(each.resources),
         "count": each.count or len(each.hosts),

@@ -68,7 +68,12 @@ def command() -> None:
     metavar="WHEN",
     help="+DURATION from now, or a local time such as 2026-03-01T22:00.  [default: now]",
 )
-@click.option("--duration", "duration_s", type=DURATION, help="Length of the reservation.")
+@click.option(
+    "--duration",
+    "duration_s",
+    type=DURATION,
+    help="Length of the reservation.  [default: until it is deleted]",
+)
 @click.option("--end", metavar="WHEN", help="End of the reservation, instead of --duration.")
 @click.option(
     "--lead",
@@ -91,6 +96,8 @@ def create(client: OperatorClient, /, *, force: bool, as_json: bool, **options: 
     \b
     Book two whole hosts for an hour:
       mesos-py calendar create demo --role ml --hosts gpu1,gpu2 --start +2h --duration 1h
+    Give a role the first right to a host, which other roles' preemptible work may still use:
+      mesos-py calendar create owner --role lab/bob --hosts gpu3
     Book four bundles on any agents of a rack:
       mesos-py calendar create course --role teaching --resources "cpus:8;mem:16384" --count 4 \\
           --attribute rack:r2 --start 2026-03-02T09:00 --end 2026-03-02T12:00
@@ -109,7 +116,8 @@ def create(client: OperatorClient, /, *, force: bool, as_json: bool, **options: 
         output.show_json([row])
         return
     what = f"{_what(row)} on {_hosts(row)}" if row["resources"] else _hosts(row)
-    period = f"from {_format_time(row['start'])} to {_format_time(row['end'])}"
+    end = "until it is deleted" if row["end"] is None else f"to {_format_time(row['end'])}"
+    period = f"from {_format_time(row['start'])} {end}"
     click.echo(output.printable(f"booked {what} for role {row['role']} {period}"))
     _print_notes(row)
     if not row["resources"]:
@@ -146,11 +154,15 @@ def columns(now: float) -> list[Column]:
         Column("STATE", lambda row: row["state"] + (",short" if row["missing"] else "")),
         Column("START", lambda row: _format_time(row["start"])),
         Column("IN", lambda row: output.age(now, row["start"]) * (row["start"] > now), right=True),
-        Column("FOR", lambda row: output.age(row["start"], row["end"]), right=True),
+        Column("FOR", _length, right=True),
         Column("BOOKED", _what),
         Column("IN-THE-WAY", lambda row: str(row["obstacle_count"]), right=True),
         Column("HOSTS", lambda row: ",".join(row["hosts"]), _hosts),
     ]
+
+
+def _length(row: Row) -> str:
+    return "no end" if row["end"] is None else output.age(row["start"], row["end"])
 
 
 def _what(row: Row) -> str:

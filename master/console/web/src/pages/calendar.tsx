@@ -20,7 +20,7 @@ interface Reservation {
   role: string;
   state: string;
   start: number;
-  end: number;
+  end: number | null;
   count: number;
   /** One bundle, or null if whole hosts are booked. */
   resources: Amounts | null;
@@ -211,7 +211,10 @@ function AdvanceReservations() {
                     ),
                   },
                   { title: "Start", class: "nowrap", cell: (row) => <Time at={row.start} /> },
-                  { title: "Duration", cell: (row) => duration(row.end - row.start) },
+                  {
+                    title: "Duration",
+                    cell: (row) => (row.end === null ? "no end" : duration(row.end - row.start)),
+                  },
                   {
                     title: "Booked",
                     cell: (row) =>
