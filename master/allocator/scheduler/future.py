@@ -132,7 +132,8 @@ class Booker:
     def _book_on(self, mask: Mask, wait: Wait, verdict: Verdict) -> None:
         model = self._model
         search = self._search(mask, wait)
-        if not search.bookings or search.is_guess:
+        is_reviewed = search.is_guess and any(each.charged for each in search.bookings)
+        if not search.bookings or is_reviewed:
             waited_s = max(model.now_s - wait.waiting_s, _MIN_REVIEW_S)
             self.wake_s = min(self.wake_s, model.now_s + waited_s / _REVIEWS)
         if not search.bookings:
@@ -146,10 +147,10 @@ class Booker:
             return
         verdict.keeps_booking, verdict.is_near = True, self._is_near(wait, search)
         # A small task gives its place to a user who holds less, unless there can be no such user.
-        verdict.is_promised = first.is_certain and (
-            wait.is_promised or not verdict.is_small or not any(self._held_by_user(wait).values())
-        )
-        if search.is_guess:
+        is_lowest = not (model.policy.roster.past or any(self._held_by_user(wait).values()))
+        is_firm = wait.is_promised or is_lowest or not verdict.is_small
+        verdict.is_promised = first.is_certain and is_firm
+        if is_reviewed:
             change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
             self.wake_s = min(self.wake_s, model.now_s + change_s)
         if search.is_for_rule:

@@ -34,9 +34,10 @@ from master.allocator.scheduler.entitlement import (
 from master.allocator.scheduler.model import Model
 from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import Node
-from master.allocator.scheduler.units import Unit, is_preemptible, keeps_minimum, rank_of
+from master.allocator.scheduler.units import Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
 from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
+from mesos_py.model.task_units import is_preemptible
 
 # The reasons for preemption that apply even if the waiting work exceeds its fair share.
 _BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.IDLE)
@@ -355,7 +356,7 @@ class Claim:
             for framework in user.children
             for other in model.units.of_framework(framework.key.name)
             if other.role == task.role and (other.framework_id, other.task_id) not in stopped
-            if takes_any or is_preemptible(other)
+            if takes_any or is_preemptible(other.cost)
         )
 
     def _spares_service(self, unit: Unit) -> bool:

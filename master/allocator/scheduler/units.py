@@ -13,9 +13,8 @@ from master.allocator.roles import Roster
 from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import ClusterView, Tenant
+from mesos_py.model.task_units import is_preemptible
 
-# A task is preemptible if its declared `revocation_cost` is below this value.
-_CHEAP_S: Final = 60.0
 # If a task still runs this long after it was killed, the allocator stops expecting it to exit.
 _EXIT_S: Final = 60.0
 
@@ -52,7 +51,7 @@ class Unit:
     @cached_property
     def is_preemptible(self) -> bool:
         """Whether the framework has declared that killing these tasks loses little work."""
-        return all(map(is_preemptible, self.tasks))
+        return all(is_preemptible(task.cost) for task in self.tasks)
 
     @property
     def is_lending(self) -> bool:
@@ -77,10 +76,6 @@ class Survey(NamedTuple):
     yielding: set[tuple[str, str]]
     with_ending_work: list[str]
     examples: dict[Hashable, Tenant]
-
-
-def is_preemptible(task: Tenant) -> bool:
-    return task.cost is not None and task.cost < _CHEAP_S
 
 
 def rank_of(task: Tenant) -> Rank:
@@ -198,12 +193,12 @@ class Units:
         for agent_id in agent_ids:
             is_ending, is_cheap, pool = bool(self.killed_on(agent_id)), False, pool_of(agent_id)
             for task in self.tasks_on(agent_id):
-                is_cheap = is_cheap or is_preemptible(task)
+                is_cheap = is_cheap or is_preemptible(task.cost)
                 is_ending = is_ending or task.until_s <= ends_s
                 notice = self._noticed.get((task.framework_id, task.task_id))
                 kind = (
                     *(pool, task.framework_id, task.role, task.resources, task.unit, task.short),
-                    *(task.precedence, task.ready, is_preemptible(task), notice, task.is_idle),
+                    *(task.precedence, task.ready, is_preemptible(task.cost), notice, task.is_idle),
                 )
                 if task.since_s <= found.examples.setdefault(kind, task).since_s:
                     found.examples[kind] = task
@@ -212,7 +207,7 @@ class Units:
             if is_cheap or is_ending:
                 found.with_cheap_work.append(agent_id)
         for task in found.examples.values():
-            if is_preemptible(task) or task.unit.priority < 0:
+            if is_preemptible(task.cost) or task.unit.priority < 0:
                 row = roster.row(task.framework_id)
                 found.yielding.add((task.role, (row and row.user) or task.framework_id))
         return found

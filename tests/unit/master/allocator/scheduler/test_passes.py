@@ -89,7 +89,7 @@ def test_first_revocation_round_finds_the_only_matching_agent_in_a_large_cluster
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(1100):
         h.agent(f"a{number}", "cpus:1")
-        h.task("greedy", f"a{number}", "cpus:1", 1.0, "g")
+        h.task("greedy", f"a{number}", "cpus:1", 1.0, "g", cost=0.0)
     h.change_agent("a1099", host=Host("last", {}))
     h.framework("f", constraints={"*": only_hosts("last")}, needs=(need("cpus:1"),))
     assert {one.agent_id for one in h.round()} == {"a1099"}
@@ -103,7 +103,7 @@ def test_revocation_rounds_rotate_through_a_large_cluster_until_they_find_a_vict
     for number in range(1100):
         h.agent(f"a{number}", "cpus:1")
         owner = "modest" if number < 1000 else "greedy"
-        h.task(owner, f"a{number}", "cpus:1", 1.0, owner[0])
+        h.task(owner, f"a{number}", "cpus:1", 1.0, owner[0], cost=0.0)
     h.framework("f", needs=(need("cpus:1"),))
     found = []
     for _ in range(4):
@@ -146,7 +146,7 @@ def test_nothing_is_revoked_for_a_framework_that_declined_a_free_agent_in_a_larg
     for number in range(600):
         h.agent(f"a{number}", "cpus:1;mem:64")
         if number < 599:
-            h.task("greedy", f"a{number}", "cpus:1;mem:64", 5.0, "g")
+            h.task("greedy", f"a{number}", "cpus:1;mem:64", 5.0, "g", cost=0.0)
     h.framework("f", needs=(need("cpus:1;mem:64"),))
     (grant,) = [grant for _ in range(600 // MAX_AGENTS + 1) for grant in h.cycle()]
     h.decline(grant, 600.0)

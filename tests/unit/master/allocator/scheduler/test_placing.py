@@ -138,7 +138,7 @@ def test_gang_books_the_rack_that_is_free_first():
 def test_gang_preempts_in_the_one_rack_where_that_is_cheapest_and_then_starts_there():
     h = racks(a=2, b=2)
     ages = {"a0": 1.0, "a1": 50.0, "b0": 10.0, "b1": 10.0}
-    tasks = {a: hog(h, a, SLOT, 2, cost=None, ran_s=ran_s) for a, ran_s in ages.items()}
+    tasks = {a: hog(h, a, SLOT, 2, cost=59.0, ran_s=ran_s) for a, ran_s in ages.items()}
     wants(h, 4, gang=True, same="rack")
     found = h.round()
     assert sorted(victims(found)) == sorted(tasks["b0"] + tasks["b1"])

@@ -39,7 +39,7 @@ def test_reason_names_the_need_and_counts_the_tasks_that_are_preempted_for_it():
 
 
 def test_reason_for_protected_work_gives_the_remaining_wait_and_suggests_a_guarantee():
-    h = waiting()
+    h = waiting(fair_share_wait_s=12 * 3600.0)
     h.round()
     h.advance(3600.0)
     text = why(h)
@@ -72,7 +72,9 @@ def test_reason_suggests_a_priority_if_the_users_own_work_is_in_the_way():
 
 @pytest.mark.parametrize("cost", [0.0, None])
 def test_reason_names_a_services_minimum(cost):
-    assert "its minimum of ready instances" in why(waiting(cost=cost, service="web"))
+    assert "its minimum of ready instances" in why(
+        waiting(cost=cost, service="web", fair_share_wait_s=0.0)
+    )
 
 
 def test_reason_announces_a_preemption_of_the_users_own_lower_priority_work():
@@ -222,7 +224,7 @@ def test_fragments_do_not_protect_preemptible_tasks(agents, cpus):
 @pytest.mark.parametrize(("agents", "cpus"), [(10, 0.3), (10, 1.7), (4, 0.3)])
 def test_reason_names_fragmentation_and_promises_no_preemption(agents, cpus):
     # With four agents, `hog` may lose two tasks, but the need takes three.
-    h = fragmented(agents, cpus, None, revocation_patience_s=5.0)
+    h = fragmented(agents, cpus, None, revocation_patience_s=5.0, fair_share_wait_s=12 * 3600.0)
     for step_s in (0.0, 10.0, 13 * 3600.0):
         h.advance(step_s)
         assert "below theirs, and the free resources are scattered" in why(h)
@@ -230,7 +232,7 @@ def test_reason_names_fragmentation_and_promises_no_preemption(agents, cpus):
 
 
 def test_reason_gives_the_remaining_wait_if_preemption_will_overcome_fragmentation():
-    h = fragmented(2, cost=None)
+    h = fragmented(2, cost=None, fair_share_wait_s=12 * 3600.0)
     assert "until it has waited another 12 h" in why(h)
     h.advance(12 * 3600.0)
     assert why(h).endswith("3 tasks are being preempted for it")
@@ -247,7 +249,7 @@ def test_reason_announces_no_preemption_if_the_cheap_tasks_are_too_few(wanted):
     hog(h, "a0", "cpus:1", 3, cost=None)
     hog(h, "a0", "cpus:1", 1)
     h.framework("f", needs=(wanted,))
-    assert "protected from preemption until it has waited another 12 h" in why(h)
+    assert "the tasks in its way are not preemptible" in why(h)
 
 
 def test_gang_that_a_limit_allows_only_in_part_is_told_of_the_limit():

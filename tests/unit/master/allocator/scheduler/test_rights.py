@@ -214,7 +214,7 @@ def test_task_with_a_precedence_is_not_preempted_for_a_fair_share():
 
 
 def test_two_greedy_frameworks_even_out_without_thrashing():
-    h = RevocableHarness(revocation_interval_s=1.0)
+    h = RevocableHarness(revocation_interval_s=1.0, fair_share_wait_s=0.0)
     h.agent("a0", "cpus:8;mem:512")
     h.agent("a1", "cpus:8;mem:512")
     h.framework("x", "x", needs=(need("cpus:1;mem:64", 16, "x"),))
@@ -253,13 +253,13 @@ def test_revocation_victim_can_later_reclaim_its_guarantee():
     wants(h, 4)
     h.carry_out(h.round())
     (grant,) = h.cycle()
-    h.launch(grant, "cpus:1;mem:64", 4)
+    h.launch(grant, "cpus:1;mem:64", 4, cost=0.0)
     # `greedy` releases the rest too, and `f` declares a need for all of it.
     for name in [one for one, task in h.tasks.items() if task.framework_id == "greedy"]:
         h.end(name)
     wants(h, 8)
     (grant,) = h.cycle()
-    h.launch(grant, "cpus:1;mem:64", 4)
+    h.launch(grant, "cpus:1;mem:64", 4, cost=0.0)
     h.round()
     h.advance(31.0)
     h.change_framework("greedy", suppressed=frozenset(), needs=(need("cpus:1", 4, "g"),))
@@ -280,25 +280,21 @@ def busy(ran_s=HOUR_S, cost=None, **options):
 @pytest.mark.parametrize(
     ("ran_s", "cost", "is_cheap"),
     [
-        (59.0, None, True),
-        (60.0, None, False),
+        (0.0, None, False),
+        (59.0, None, False),
         (math.inf, None, False),
         (HOUR_S, 0.0, True),
         (HOUR_S, 59.0, True),
         (HOUR_S, 60.0, False),
     ],
 )
-def test_fair_share_preempts_at_once_only_young_or_declared_cheap_work(ran_s, cost, is_cheap):
+def test_fair_share_preempts_only_work_that_was_declared_cheap(ran_s, cost, is_cheap):
     assert len(victims(busy(ran_s, cost).round())) == is_cheap
 
 
-@pytest.mark.parametrize(
-    ("options", "wait_s"), [({}, 12 * HOUR_S), ({"fair_share_wait_s": 600.0}, 600.0)]
-)
-def test_protected_work_is_preempted_once_the_claimant_has_waited_for_the_fair_share_wait(
-    options, wait_s
-):
-    h = busy(**options)
+@pytest.mark.parametrize("wait_s", [600.0, 12 * HOUR_S])
+def test_protected_work_is_preempted_once_the_claimant_has_waited_for_the_fair_share_wait(wait_s):
+    h = busy(fair_share_wait_s=wait_s)
     start_s = h.now_s
     for _ in range(100):
         if h.round():
@@ -335,14 +331,6 @@ def test_reconnecting_does_not_restart_the_fair_share_wait():
         assert h.round() == []
     h.advance(100.0)
     assert len(victims(h.round())) == 1
-
-
-def test_notice_stands_when_a_young_victim_passes_the_age_of_a_minute():
-    h = busy(ran_s=58.0)
-    assert len(victims(h.round())) == 1
-    h.advance(4.0)
-    h.round()
-    assert (h.stopped, len(victims(h.open))) == ([], 1)
 
 
 # ---- Guarantees ----------------------------------------------------------------------------------
@@ -388,9 +376,9 @@ def test_guarantee_preempts_the_only_instance_of_a_service_if_nothing_else_helps
 
 
 def serving(min_ready=0, **options):
-    """Return a harness whose 4 CPUs run young instances of one service, and the instances."""
+    """Return a harness whose 4 CPUs run preemptible instances of one service, and the instances."""
     h = cluster("cpus:4", policies={"*": RolePolicy(weight=100.0)}, **options)
-    instances = hog(h, "a0", "cpus:1", 4, ran_s=9.0, cost=None, service="web", min_ready=min_ready)
+    instances = hog(h, "a0", "cpus:1", 4, ran_s=9.0, cost=59.0, service="web", min_ready=min_ready)
     h.framework("f")
     return h, instances
 
@@ -473,8 +461,8 @@ def test_work_of_a_lower_priority_that_is_of_no_use_does_not_shield_its_owner(de
 
 def test_owner_loses_batch_work_on_any_agent_before_a_service():
     h = cluster("cpus:2", "cpus:2")
-    hog(h, "a0", "cpus:1", 2, ran_s=1.0, cost=None, service="web")
-    batch = hog(h, "a1", "cpus:1", 2, ran_s=50.0, cost=None)
+    hog(h, "a0", "cpus:1", 2, ran_s=1.0, cost=59.0, service="web")
+    batch = hog(h, "a1", "cpus:1", 2, ran_s=50.0, cost=59.0)
     h.framework("f", needs=(need("cpus:1", 2),))
     assert sorted(victims(h.round())) == batch
 

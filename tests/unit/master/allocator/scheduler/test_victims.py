@@ -120,7 +120,7 @@ def test_tiny_revocation_cap_still_allows_enough_victims_for_one_need():
 def test_task_holding_a_needed_port_is_revoked():
     h = full(tasks=0, total="cpus:8;ports:[31000-31009]")
     h.fill("greedy", "a0", "cpus:1", 6, role="g")
-    web = h.task("greedy", "a0", "cpus:2;ports:[31003-31004]", 50.0, "g")
+    web = h.task("greedy", "a0", "cpus:2;ports:[31003-31004]", 50.0, "g", cost=59.0)
     h.change_framework("f", needs=(need("cpus:1;ports:[31004-31004]"),))
     assert victims(h.round()) == [web]
 
@@ -139,7 +139,7 @@ def test_revocation_for_a_gang_is_all_or_nothing(count, killed):
 
 
 def test_youngest_tasks_are_revoked_first():
-    h = full(tasks=0)
+    h = full(tasks=0, fair_share_wait_s=0.0)
     ages = [50.0, 10.0, 70.0, 30.0, 60.0, 20.0, 80.0, 40.0]
     names = {age: h.task("greedy", "a0", "cpus:1;mem:64", age, "g") for age in ages}
     h.change_framework("f", needs=(need("cpus:1", 2),))
@@ -147,7 +147,7 @@ def test_youngest_tasks_are_revoked_first():
 
 
 def test_agent_with_the_least_lost_work_is_chosen_for_revocation():
-    h = full(agents=2, tasks=0, total="cpus:8")
+    h = full(agents=2, tasks=0, fair_share_wait_s=0.0, total="cpus:8")
     for agent_id, ran_s in (("a0", 50.0), ("a1", 40.0)):
         for _ in range(8):
             h.task("greedy", agent_id, "cpus:1", ran_s, "g")
@@ -188,7 +188,7 @@ def test_youngest_policy_picks_the_agent_with_fewer_larger_victims():
 
 
 def test_youngest_policy_takes_one_large_task_rather_than_six_small_ones_of_similar_age():
-    h = full(tasks=0, victims="youngest", total="cpus:16")
+    h = full(tasks=0, fair_share_wait_s=0.0, victims="youngest", total="cpus:16")
     large = h.task("greedy", "a0", "cpus:6", 30.0, "g")
     for _ in range(10):
         h.task("greedy", "a0", "cpus:1", 29.0, "g")
@@ -198,8 +198,8 @@ def test_youngest_policy_takes_one_large_task_rather_than_six_small_ones_of_simi
 
 def test_small_task_is_not_revoked_when_a_larger_victim_frees_enough():
     h = full(tasks=0, total="cpus:9")
-    h.task("greedy", "a0", "cpus:1", 1.0, "g")
-    large = h.task("greedy", "a0", "cpus:4", 50.0, "g")
+    h.task("greedy", "a0", "cpus:1", 1.0, "g", cost=59.0)
+    large = h.task("greedy", "a0", "cpus:4", 50.0, "g", cost=59.0)
     h.fill("greedy", "a0", "cpus:1", 4, role="g", cost=None)
     h.change_framework("f", needs=(need("cpus:4"),))
     assert victims(h.round()) == [large]
@@ -230,7 +230,7 @@ def test_most_over_victim_policy_revokes_from_frameworks_furthest_above_their_gu
 
 
 def test_cost_policy_revokes_the_tasks_with_the_lowest_cost():
-    h = full(tasks=0, victims="cost")
+    h = full(tasks=0, fair_share_wait_s=0.0, victims="cost")
     for cost in (5.0, 3.0, 9.0, 1.0):
         h.task("greedy", "a0", "cpus:1", 1.0, "g", cost)
     # Without a declared cost, the cost is the run time in seconds.
@@ -271,7 +271,7 @@ def test_unknown_victim_policy_is_rejected():
 
 def with_gang(ran_s=1.0, singles=6, **options):
     """Return a harness in which `hog` runs a gang on a0 and a1, and single tasks on a2."""
-    h = cluster("cpus:1", "cpus:1", f"cpus:{singles}", **options)
+    h = cluster("cpus:1", "cpus:1", f"cpus:{singles}", **{"fair_share_wait_s": 0.0} | options)
     gang = [hog(h, a, "cpus:1", 1, ran_s=ran_s, cost=None, gang="g")[0] for a in ("a0", "a1")]
     others = hog(h, "a2", "cpus:1", singles, ran_s=30.0, cost=None)
     h.framework("f")
