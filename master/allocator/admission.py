@@ -23,6 +23,7 @@ from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Roster
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
+from mesos_py.model.messages import Message, role_name
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, take_any, usable
@@ -200,9 +201,10 @@ class Packing:
         for role, amounts in mine.by_role.items():
             for name, limit in self._policies.get(role, DEFAULT_POLICY).limit.items():
                 if name in amounts and (needed := self._needed.by_role[role][name]) > limit:
-                    return (
-                        f"{milli_text(needed)} {name} are mandatory in role {role!r}, "
-                        f"which is limited to {milli_text(limit)}"
+                    return Message(
+                        f"{milli_text(needed)} {name} are mandatory in ",
+                        role_name(role),
+                        f", which is limited to {milli_text(limit)}",
                     )
         self._quota.begin(self._needed, {}, self._idle.reserved)
         for name, milli in mine.held_under(_CLUSTER).items():
@@ -223,7 +225,7 @@ class Packing:
         if not self._pack([*self._rows, row], dict(self._empty)):
             return ""
         subject = "1 framework" if len(self._rows) == 1 else f"{len(self._rows)} frameworks"
-        return f"{reason}, given the needs of {subject} admitted earlier"
+        return reason + f", given the needs of {subject} admitted earlier"
 
     def _pack(self, rows: list[FrameworkRow], available: dict[str, Resources]) -> str:
         """Pack needs into `available` and keep the result, or return why they do not fit."""

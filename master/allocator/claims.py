@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import replace
-from typing import Final
 
+from master.allocator.allowance import allowance
 from master.allocator.headroom import Headroom
-from master.allocator.headroom_reasons import refusal_reason
 from master.allocator.placement import exclusion
 from master.allocator.quantities import Quantities
+from master.allocator.refusal_words import in_brief
 from master.allocator.roles import Contender
-from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
-from mesos_py.allocation import AgentRow, Grant, Need, Skip, Tenant
+from master.allocator.user_caps import need_of_task
+from master.allocator.work import Work
+from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
+from mesos_py.model.messages import role_name
 from mesos_py.resources import Resources
-
-_KEPT: Final = ("held", "booked", "gpu-only")
 
 
 class Gate:
-    """The built-in `ClaimGate`, which checks a transaction's tasks against the allocation rules.
+    """The built-in `ClaimGate`, which asks `allowance` about each task of a transaction.
 
     Call `Headroom.begin` before creating a gate.
 
@@ -66,7 +65,9 @@ class Gate:
             case "":
                 return None
             case "reserved":
-                text = f"the agent is dedicated to role {min(reservations.owners(agent))!r}"
+                text: str = "the agent is dedicated to " + role_name(
+                    min(reservations.owners(agent))
+                )
             case "gpu-only":
                 text = "the agent has GPUs and the framework lacks the GPU_RESOURCES capability"
             case _:
@@ -90,20 +91,14 @@ class Gate:
             return self._ends_s <= booking.start_s
         return booking.is_left_to(self.contender)
 
-    def is_booked(self, agent_id: str) -> bool:
-        """Return whether an agent has a booking for the tasks that are being checked."""
-        bookings = self._headroom.calendar.on(agent_id)
-        return any(each.is_for(self.contender, self._need_name) for each in bookings)
-
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         headroom, agent = self._headroom, self._agents[agent_id]
         if not agent.active:
             return Skip("held", agent.why_inactive, agent_id)
         if not (self._is_restricted or available.has_reserved or headroom.holds.may_apply(agent)):
             return None
-        headroom.claim_ends_s = self._ends_s
         if headroom.calendar and self._opened != (self._need_name, self._ends_s):
-            self._opened, headroom.may_claim = (self._need_name, self._ends_s), self.is_open
+            self._opened = self._need_name, self._ends_s
             opened = list(filter(self.is_open, headroom.calendar))
             headroom.discharge(opened)
             paid = (b.wait for b in opened if b.owner is self.contender and b.wait.paid)
@@ -116,30 +111,27 @@ class Gate:
         if any(map(self.is_open, ready)):
             borrowing = (each.wait.deficit for each in ready if each.is_borrowing)
             deficit = headroom.tolerance(next(borrowing, deficit))
+        work = Work(
+            self.contender,
+            "claim",
+            self._ends_s,
+            wanted=resources.unreserved.scalars,
+            may_use=self.is_open,
+            task=resources,
+            need_name=self._need_name,
+        )
         with headroom.relaxed(headroom.unready if ready else (), deficit):
-            if headroom.users:
-                _, why = headroom.users.fitting(self.contender, self._need_for(resources), 1)
-                if why:
-                    return Skip("limit", why, agent_id)
-            part = headroom.part(self.contender, agent, available, "claim")
-            if part.resources is available or part.resources.contains(resources):
+            allowed = allowance(headroom, work, agent, available)
+            if allowed.cuts:
+                headroom.retry_later(work, agent, allowed.cuts)
+            if (reason := allowed.reason) is None:
                 return None
-            code = headroom.refusal(self.contender, agent, resources.unreserved.scalars)
-            code = code if code and part.code not in _KEPT else part.code or "reserved"
-            if code == "booked":
-                in_the_way = headroom.in_the_way(self.contender, agent, "claim")
-                return Skip(code, windows.describe(in_the_way, self._now_s), agent_id)
-            text = refusal_reason(headroom, code, self.contender, agent, resources)
-            return Skip(code, text, agent_id)
-
-    def _need_for(self, resources: Resources) -> Need:
-        """Describe the current task. Unless its `Need` says otherwise, it is a batch job."""
-        named = (need for need in reversed(self.contender.needs) if need.name == self._need_name)
-        return replace(next(named, Need(self.contender.role, resources)), resources=resources.plain)
+            return Skip(reason.code, in_brief(headroom, self.contender, reason), agent_id)
 
     def charge(self, agent_id: str, resources: Resources) -> None:
         if self._headroom.users:
-            self._headroom.users.start(self.contender, self._need_for(resources), 1)
+            need = need_of_task(self.contender, self._need_name, resources)
+            self._headroom.users.start(self.contender, need, 1)
         self._charged.setdefault(agent_id, []).append((self._need_name, resources))
         amounts = resources.unreserved.scalars
         self._headroom.holds.take(

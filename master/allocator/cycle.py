@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Generator, Iterable, Iterator
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import BOOKED_STAGES, NOTHING, Headroom, Part, Stage
+from master.allocator.headroom import NOTHING, Headroom, Part
+from master.allocator.offers import booked_part, ordinary_part
 from master.allocator.roles import Contender
 from master.allocator.sorter import OnFailure, Sorter
+from master.allocator.work import BOOKED_STAGES, Stage
 from mesos_py.allocation import AgentRow, ClusterView
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -45,7 +47,7 @@ def skip_code(
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
         # A framework without GPU support may use a GPU agent's surplus CPUs and memory. If `part`
-        # has no GPUs, `Headroom` has already reduced `part` to that surplus.
+        # has no GPUs, `allowance` has already reduced `part` to that surplus.
         is_surplus = contender.uses_gpu_surplus and "gpus" not in part.whole.plain.scalars
         if not is_surplus:
             return "gpu-only"
@@ -67,7 +69,7 @@ def skip_code(
 class Cycle:
     """An allocation cycle that distributes free resources one agent at a time.
 
-    The top-ranked eligible framework receives everything that `Headroom` allows. Frameworks are
+    The top-ranked eligible framework receives everything that `allowance` allows. Frameworks are
     then re-ranked for the remainder. A framework whose record raises an exception is skipped for
     the rest of the cycle.
     """
@@ -128,7 +130,7 @@ class Cycle:
             is_plain = not (free.has_reserved or holds.may_apply(agent))
             if (is_whole or by_targets) and free.scalars and is_plain:
                 if whole.resources is not free:
-                    whole = Part(free, "", None, free)
+                    whole = Part(free, (), None, free)
                 if is_whole:
                     winner = self._first_taker(agent, whole, contenders)
                 else:
@@ -171,7 +173,9 @@ class Cycle:
             limit_s = booking.wait.need.max_task_s if booking.is_backfill else None
             key = owner, agent.agent_id, limit_s
             try:
-                part = self._headroom.booked_part(booking, agent, free, self._taken.get(key, EMPTY))
+                part = booked_part(
+                    self._headroom, booking, agent, free, self._taken.get(key, EMPTY)
+                )
                 if skip_code(owner, agent, free, part, self._now_s):
                     continue
             except Exception as error:
@@ -261,7 +265,9 @@ class Cycle:
                 # share.
                 continue
             try:
-                part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)
+                part = ordinary_part(
+                    self._headroom, contender, agent, free, stage, taken, enough=enough
+                )
                 code = skip_code(contender, agent, free, part, self._now_s)
                 if not code:
                     return contender, part
@@ -298,7 +304,7 @@ def diagnose_skip(
     enough = headroom.meets_min_share(agent, free)
     found = "", NOTHING
     for stage in headroom.general_stages():
-        part = headroom.part(contender, agent, free, stage, enough=enough)
+        part = ordinary_part(headroom, contender, agent, free, stage, enough=enough)
         code = skip_code(contender, agent, free, part, now_s)
         if not code:
             return code, part

@@ -72,6 +72,7 @@ from mesos_py.allocation import (
     Standing,
 )
 from mesos_py.model.findings import Decision
+from mesos_py.model.messages import Message
 from mesos_py.policy import RolePolicy
 
 # Agent ID -> contenders to consider on that agent (None means all).
@@ -94,7 +95,7 @@ class Engine(Allocator):
     """The base of the built-in allocators, which orders frameworks by weighted DRF by default.
 
     On each agent, the resources that `Scheduler` has booked are granted first. Each framework then
-    gets all that `Headroom` allows, in the order that `make_ranking` defines.
+    gets all that `allowance` allows, in the order that `make_ranking` defines.
     """
 
     # Whether frameworks are ordered by priority or by lottery. See `Ranking`.
@@ -468,7 +469,7 @@ class Engine(Allocator):
         ]
         done = self._recent_pass(view, now_s, waits) if waits else None
         texts = (
-            Decision(f"{reasons.subject(wait)}: {why}", wait.need.name)
+            Decision(Message(reasons.subject(wait), ": ", why), wait.need.name)
             for wait in waits
             if done is not None and not wait.is_guess and (why := reasons.describe(done, wait))
         )

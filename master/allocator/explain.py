@@ -10,19 +10,12 @@ from master.allocator.cycle import Cycle, Outcome, diagnose_skip
 from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom, Part
-from master.allocator.headroom_reasons import (
-    GPU_SURPLUS,
-    booking_reason,
-    cap_reason,
-    short_task_reason,
-    size_reason,
-)
+from master.allocator.refusal_words import GPU_SURPLUS, booking_reason, in_detail
 from master.allocator.roles import Contender, Roster
-from master.allocator.scheduler import windows
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
+from mesos_py.model.messages import Message, framework_name, joined, role_name, untyped
 from mesos_py.resources import Resources
-from mesos_py.resources.reservation_keys import role_of
 
 # Minimum number of agents with the same reason that are summarized in one line.
 _MIN_GROUP_SIZE: Final = 4
@@ -59,9 +52,11 @@ class _Reasons:
 
 def _lines(code: str, text: str, agents: list[AgentRow]) -> list[Skip]:
     if len(agents) < _MIN_GROUP_SIZE:
-        return [Skip(code, f"{agent.host.hostname}: {text}", agent.agent_id) for agent in agents]
+        return [
+            Skip(code, Message(agent.host.hostname, ": ", text), agent.agent_id) for agent in agents
+        ]
     hosts = ", ".join(agent.host.hostname for agent in agents[:_MAX_HOSTS])
-    return [Skip(code, f"{len(agents)} agents ({hosts}, ...): {text}")]
+    return [Skip(code, Message(f"{len(agents)} agents ({hosts}, ...): ", text))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +90,9 @@ class Explainer:
                 Skip("inactive", "the framework is not connected; offers resume when it reconnects")
             ]
         general = [
-            Skip("suppressed", f"role {role!r}: the framework suppressed offers until it revives")
+            Skip(
+                "suppressed", role_name(role) + ": the framework suppressed offers until it revives"
+            )
             for role in row.roles
             if role in row.suppressed
         ]
@@ -134,8 +131,10 @@ class Explainer:
                 holders = self._holders(row.framework_id)
             for contender in competing:
                 code, text = self._reason(contender, outcome, sorter, headroom, holders or "")
-                role = f"role {contender.role!r}: " if len(row.roles) > 1 else ""
-                reasons.add(code, role + text if code in _PER_ROLE_CODES else text, outcome.agent)
+                role = role_name(contender.role) + ": " if len(row.roles) > 1 else ""
+                reasons.add(
+                    code, Message(role, text) if code in _PER_ROLE_CODES else text, outcome.agent
+                )
         if row.framework_id in errors:
             error = errors[row.framework_id]
             general.append(Skip("error", f"the framework's record is invalid: {error!r}"))
@@ -158,7 +157,7 @@ class Explainer:
         if not free and self._is_offered(contender, agent):
             return "nothing-free", "what is not allocated is on offer to the framework itself"
         if not free:
-            return "nothing-free", f"all resources are offered or allocated{holders}"
+            return "nothing-free", Message("all resources are offered or allocated", holders)
         code, part = diagnose_skip(contender, agent, free, headroom, self.now_s)
         if not code and outcome.winner is not None and outcome.part.booking is not None:
             return "held", booking_reason([outcome.part.booking], contender)
@@ -166,59 +165,45 @@ class Explainer:
             return "outranked", _outranked(contender, outcome.winner, sorter)
         if not code:
             return "outranked", "higher-ranked frameworks take all available resources"
-        text = self._describe_skip(code, contender, agent, free, part, headroom)
-        if code == "filtered" and part.code in ("limit", "quota", "held", "booked", "plan"):
-            # The framework may have declined only because a rule reduced the offer, so name that
-            # rule too.
-            why = self._describe_skip(part.code, contender, agent, free, part, headroom)
-            text += f"; only {part.whole} can be offered: {why} ({part.code})" if why else ""
+        if code == part.code and not (code == "too-small" and part.resources):
+            text = in_detail(headroom, contender, agent, free, part.cuts)
+        else:
+            text = self._why_unwanted(code, contender, agent, free, part)
+        if code == "gpu-only" and not contender.uses_gpu_surplus:
+            text = "has gpus, so it is offered only to GPU-capable frameworks"
+        # The framework may have declined only because a rule reduced the offer, so name that rule.
+        is_reduced = code == "filtered" and part.code in (
+            "limit",
+            "quota",
+            "held",
+            "booked",
+            "plan",
+        )
+        if is_reduced and (why := in_detail(headroom, contender, agent, free, part.cuts)):
+            text = Message(text, f"; only {part.whole} can be offered: ", why, f" ({part.code})")
         return (code, text) if text else ("too-small", f"only {free} is free")
 
     def _is_offered(self, contender: Contender, agent: AgentRow) -> bool:
         holders = {each.framework_id for each in self.view.on_offer(agent.agent_id)}
         return holders == {contender.framework_id}
 
-    def _describe_skip(
-        self,
-        code: str,
-        contender: Contender,
-        agent: AgentRow,
-        free: Resources,
-        part: Part,
-        headroom: Headroom,
+    def _why_unwanted(
+        self, code: str, contender: Contender, agent: AgentRow, free: Resources, part: Part
     ) -> str:
+        """Describe a skip that follows from the framework's own settings, not from an allowance."""
         if code == "filtered":
             refusals = contender.refusals[agent.agent_id]
             until = blocked_until(refusals, part.whole, self.now_s, part.max_task_s)
             left = f"offered again in {(until or self.now_s) - self.now_s:.1f} s"
             return f"declined by the framework itself, {left} or when more is free"
-        if code == "too-small":
-            return size_reason(headroom, contender, agent, free, part)
         if code == "constraint":
             return f"excluded by the framework's constraint: {contender.constraint}"
-        if code == "not-admitted":
-            return headroom.admission.waiting[contender.framework_id]
-        if code == "reserved":
-            roles = headroom.reservations.owners(agent) or set(map(role_of, free.names()))
-            owners = " and role ".join(map(repr, sorted(roles)))
-            return f"reserved for role {owners} and its subroles"
-        if code in ("limit", "quota", "plan"):
-            if code == "plan":
-                text = headroom.explain_plan(contender, agent, {})
-            else:
-                text = cap_reason(headroom, contender, agent, free)
-            charged = (b for b in headroom.calendar if b.charged and b.owner is not contender)
-            return "; ".join(filter(None, (text, booking_reason(charged, contender))))
-        if code == "held":
-            kept = (each for each in headroom.calendar.on(agent.agent_id) if each.kept)
-            return booking_reason(kept, contender) or "the free CPUs belong to lending tasks"
-        if code == "booked":
-            return windows.describe(headroom.in_the_way(contender, agent, "long"), self.now_s)
-        if code == "short-only":
-            return short_task_reason(headroom, agent, free)
-        if contender.uses_gpu_surplus:
+        if code == "gpu-only":
             return GPU_SURPLUS
-        return "has gpus, so it is offered only to GPU-capable frameworks"
+        minimum = " or ".join(str(wanted) for wanted in contender.min_free)
+        if part.whole and part.whole is not free:
+            return f"at most {part.whole} can be offered at a time; the minimum offer is {minimum}"
+        return f"{free} is free; the minimum offer is {minimum}"
 
     def _holders(self, framework_id: str) -> str:
         """Describe the frameworks that hold the most resources cluster-wide."""
@@ -231,16 +216,14 @@ class Explainer:
                 continue
             own = Resources({name: milli for name, milli in amounts.items() if milli})
             held[contender.framework_id] = held.get(contender.framework_id, Resources()) + own
-            names[contender.framework_id] = (
-                f"framework {contender.name!r} ({contender.framework_id})"
-            )
+            names[contender.framework_id] = framework_name(contender.name, contender.framework_id)
         order = sorted(held, key=lambda one: (-self.shares.of(held[one].scalars), one))
         texts = [
-            f"{'the framework itself' if one == framework_id else names[one]} {held[one]}"
+            Message("the framework itself" if one == framework_id else names[one], f" {held[one]}")
             for one in order[:_MAX_HOLDERS]
             if held[one]
         ]
-        return f"; largest holders in the cluster: {', '.join(texts)}" if texts else ""
+        return "; largest holders in the cluster: " + joined(", ", texts) if texts else ""
 
 
 # Reasons that may differ between the roles of one framework.
@@ -261,7 +244,7 @@ _PER_ROLE_CODES: Final = frozenset(
 
 
 def _outranked(contender: Contender, winner: Contender, sorter: Sorter) -> str:
-    subject = f"framework {winner.name!r} ({winner.framework_id})"
+    subject = framework_name(winner.name, winner.framework_id)
     if winner.role != contender.role:
-        subject += f" in role {winner.role!r}"
-    return f"{subject} comes first: {sorter.explain_rank(contender, winner)}"
+        subject += " in " + role_name(winner.role)
+    return subject + " comes first: " + untyped(sorter.explain_rank(contender, winner))

@@ -1,65 +1,55 @@
-"""Compute how much of an agent's free resources a framework may take."""
+"""Keep the accounts from which `allowance` decides what a framework may take."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from master.allocator.admission import Admission
+from master.allocator.allowance import allowance
 from master.allocator.backlog import Backlog
 from master.allocator.free_totals import SHARED, UNCOUNTED, FreeTotals, reserved_scalars
 from master.allocator.holds import Holds
-from master.allocator.quantities import (
-    ESSENTIAL,
-    Quantities,
-    add,
-    cap_scalars,
-    covers,
-    scaled,
-    subtract,
-)
-from master.allocator.quota import Cap, Quota
-from master.allocator.reservations import Reservations, may_use, shared_scalars
+from master.allocator.quantities import ESSENTIAL, Quantities, add, cap_scalars, scaled, subtract
+from master.allocator.quota import Quota
+from master.allocator.reservations import Reservations, shared_scalars
 from master.allocator.roles import Contender, Roster
+from master.allocator.rules import USER_CAPS, Reason, Rule
 from master.allocator.scheduler import windows
-from master.allocator.scheduler.calendar import Booking, Calendar, IsOpen, State
+from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.sorter import Sorter
 from master.allocator.user_caps import UserCaps
+from master.allocator.work import BOOKED_STAGES, ORDINARY_STAGES, Stage, Work
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Tenant, Window
 from mesos_py.resources import Resources
-from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-# An agent's free resources are offered in stages, in this order:
-# - "booked": bookings that are ready.
-# - "backfill": ready bookings whose tasks must end within a time limit.
-# - "owed": unmet role guarantees.
-# - "poll" and "target": used only under a resource plan. See `plan.headroom`.
-# - "long": resources for tasks of any duration.
-# - "short": the short-task share.
-# Transactions use "claim", which is "long" without the cap on offer sizes.
-Stage: TypeAlias = Literal["booked", "backfill", "owed", "poll", "target", "long", "short", "claim"]
-BOOKED_STAGES: Final = ("booked", "backfill")
+if TYPE_CHECKING:
+    from master.allocator.plan.book import Book
 
 
 class Part(NamedTuple):
     """The portion of an agent's free resources that may be granted to one framework and role.
 
     Attributes:
-        code: The skip code of the rule that withheld the other free resources, or "".
+        cuts: The rules that withheld the other free resources. The last is the main reason.
         max_task_s: The maximum task duration, or None for no limit.
         whole: `resources` plus the framework's earlier grants on the agent in this cycle.
         booking: The booking that this grant fulfils, if any.
     """
 
     resources: Resources
-    code: str = ""
+    cuts: Sequence[Reason] = ()
     max_task_s: float | None = None
     whole: Resources = EMPTY
     booking: Booking | None = None
+
+    @property
+    def code(self) -> str:
+        """The skip code of the main reason, or ""."""
+        return self.cuts[-1].code if self.cuts else ""
 
     @property
     def backfill(self) -> bool:
@@ -68,12 +58,19 @@ class Part(NamedTuple):
 
 
 NOTHING = Part(EMPTY)
-_RESERVED_FOR_OTHERS = Part(EMPTY, "reserved")
-_TOO_SMALL = Part(EMPTY, "too-small")
+
+
+class PlanRoom(NamedTuple):
+    """The most that a plan leaves to a framework on an agent, and the rule that says so."""
+
+    most: Quantities
+    rule: Rule
+    book: Book
+    preferred: Book | None = None
 
 
 class Headroom:
-    """The restrictions that quota, reservations, bookings and offer sizes place on free resources.
+    """The accounts of quota, reservations and bookings, and who takes part in a cycle.
 
     Call `begin` and `load` at the start of an allocation cycle. Call `charge` for each grant,
     because the `ClusterView` does not reflect grants until the cycle ends.
@@ -82,8 +79,6 @@ class Headroom:
         calendar: A copy of the bookings, minus the resources granted in this cycle.
         unready: The bookings in `calendar` that cannot be used yet. The scheduling pass has already
             allowed for them when it made the ready bookings.
-        may_claim: Tests whether the current transaction may use a booking.
-        claim_ends_s: When the tasks of the current transaction reach their time limit.
         holds: The resources withheld for lending tasks, advance reservations, maintenance and GPUs.
         users: The usage of capped users, or None if no role caps its users.
     """
@@ -102,12 +97,10 @@ class Headroom:
         self._agents = agents
         self.calendar = _NO_BOOKINGS
         self.unready: Sequence[Booking] = ()
-        self.may_claim: IsOpen = _is_never_open
-        self.claim_ends_s = math.inf
         # The CPUs that appear free but belong to lending tasks. They are counted only if some role
         # has a guarantee.
         self._on_loan = 0
-        self._max_offer = dict(options.max_offer.scalars)
+        self.max_offer = dict(options.max_offer.scalars)
         self.admission = admission if admission is not None else Admission(roster, agents)
         # Agents on which quota constrained a role.
         self._constrained: dict[str, None] = {}
@@ -136,7 +129,7 @@ class Headroom:
         self._totals_stale = True
         self._constrained.clear()
         self._backlog = Backlog(self._role_maxima)
-        self._user_backlog = Backlog(self._user_maxima)
+        self._user_backlog = Backlog(self.left_for_user)
 
     def remove_agent(self, agent_id: str) -> None:
         self._free_totals.drop(agent_id)
@@ -154,7 +147,7 @@ class Headroom:
         self._long.clear()
         self._duration_split_cache = None
         self._reset_exhausted()
-        self.calendar, self.unready, self.may_claim = _NO_BOOKINGS, (), _is_never_open
+        self.calendar, self.unready = _NO_BOOKINGS, ()
         if self.quota:
             for agent_id in self._counted_agents() if self._totals_stale else changed:
                 self._refresh_totals(agent_id)
@@ -339,13 +332,25 @@ class Headroom:
     def _role_maxima(self, key: tuple[str, bool]) -> Quantities:
         return {name: cap.maximum for name, cap in self.quota.caps(*key).items()}
 
-    def _user_maxima(self, contender: Contender) -> Quantities:
+    def left_for_user(self, contender: Contender) -> Quantities:
+        """Return what the per-user caps leave to a framework. Uncapped resources are omitted."""
         return self.users.offerable(contender) if self.users and contender.contending else {}
 
-    def _hold_back_user(self, contender: Contender, agent: AgentRow) -> None:
-        """Arrange to revisit an agent once the framework's user is further below its caps."""
-        self._constrained[agent.agent_id] = None
-        self._user_backlog.record(contender, self._user_maxima(contender))
+    def retry_later(self, work: Work, agent: AgentRow, cuts: Iterable[Reason]) -> None:
+        """Arrange to revisit an agent once the caps that reduced an allowance there have risen."""
+        contender, role = work.contender, work.contender.role
+        for cut in cuts:
+            if cut.rule in USER_CAPS:
+                self._constrained[agent.agent_id] = None
+                self._user_backlog.record(contender, self.left_for_user(contender))
+            elif cut.rule in (Rule.LIMIT, Rule.GUARANTEE):
+                is_own = self.is_own(role, agent)
+                self._constrained[agent.agent_id] = None
+                self._backlog.record((role, is_own), cut.most)
+                if cut.resource in ESSENTIAL and not cut.most[cut.resource] and not is_own:
+                    self._exhausted.add(role)
+                    roles = (one for one in self._roster.roles.values() if one.contending)
+                    self._all_exhausted = all(one.name in self._exhausted for one in roles)
 
     def _reset_exhausted(self) -> None:
         self._exhausted.clear()
@@ -363,7 +368,7 @@ class Headroom:
         return not (self.has_rules or self._restricts_offers())
 
     def _restricts_offers(self) -> bool:
-        has_sizes = self._max_offer or self.options.min_offer_share
+        has_sizes = self.max_offer or self.options.min_offer_share
         return bool(has_sizes or self.reservations or self.admission.waiting)
 
     def follows_only_targets(self) -> bool:
@@ -446,152 +451,25 @@ class Headroom:
         if not self.options.short_share or (stage == "long" and free.has_reserved):
             return True
         rest = free.unreserved
-        return bool(self._split_by_duration(agent, rest, stage, rest))
+        return bool(self.split_by_duration(agent, rest, stage, rest))
 
-    # --- Sizes -----------------------------------------------------------------------------------
+    # --- What `allowance` reads ------------------------------------------------------------------
 
-    def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
-        """Return the skip code of the rule, such as quota, that denies `amounts`, or "".
+    def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> Reason | None:
+        """Ask `allowance` why long tasks could not take the unreserved `amounts`, even if free."""
+        return allowance(self, Work(contender, "pass", wanted=amounts), agent).reason
 
-        `amounts` must contain only unreserved resources.
+    def in_the_way(self, work: Work, agent: AgentRow) -> list[Window]:
+        """Return the advance reservations and maintenance that the work would run into.
+
+        An ordinary offer is checked like a task without a time limit. If every `Need` of the
+        framework has a time limit, the offer is also checked against the shortest of those limits.
         """
-        for name, cap in self.caps(contender.role, agent).items():
-            if cap.maximum < amounts.get(name, 0) or (not cap.maximum and name in ESSENTIAL):
-                return cap.code
-        if self.options.short_share and not covers(self.long_task_allowance(agent), amounts):
-            return "short-only"
-        return ""
-
-    def booked_part(
-        self, booking: Booking, agent: AgentRow, free: Resources, taken: Resources
-    ) -> Part:
-        """Return the offer for a ready booking, or NOTHING if other offers have used up a limit.
-
-        The offer includes kinds of resources that the framework did not request, such as ports.
-        """
-        owner, wait = booking.owner, booking.wait
-        held: Quantities = {}
-        if self.holds.may_apply(agent):
-            ends_s = self.now_s + (wait.need.max_task_s or math.inf)
-            in_the_way = windows.in_the_way(agent, owner.role, ends_s, self.now_s)
-            held, _ = self.holds.kept(owner, agent, in_the_way, self.now_s)
-        rest = self.calendar.available(
-            agent.agent_id, free.unreserved, lambda b: b is booking, held
-        )
-        deficit = self.tolerance(wait.deficit if wait.paid or booking.is_borrowing else {})
-        with self.relaxed([booking, *self.unready], deficit):
-            rest = cap_scalars(rest, self._user_maxima(owner))
-            if not covers(rest.scalars, booking.kept) or self.refusal(owner, agent, booking.kept):
-                return NOTHING
-            maximum = self.maxima(owner, agent)
-        allowed = cap_scalars(rest, maximum)
-        minimum = next((each.scalars for each in owner.min_free if allowed.contains(each)), {})
-        size = {n: max(booking.kept.get(n, 0), minimum.get(n, 0)) for n in (*ESSENTIAL, *wait.size)}
-        offered = cap_scalars(rest, maximum | size) if booking.kept else EMPTY
-        if free.has_reserved:
-            offered += free.only(partial(_is_reserved_for, owner))
-        limit_s = wait.need.max_task_s if booking.is_backfill else None
-        return Part(offered, "", limit_s, taken + offered, booking) if offered else NOTHING
-
-    def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        """Return the most of each resource that quota and the short-task share allow on an agent.
-
-        Unrestricted resources are omitted.
-        """
-        maximum = self.long_task_allowance(agent) if self.options.short_share else {}
-        for name, cap in self.caps(contender.role, agent).items():
-            maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
-        return maximum
-
-    def part(
-        self,
-        contender: Contender,
-        agent: AgentRow,
-        free: Resources,
-        stage: Stage = "long",
-        taken: Resources = EMPTY,
-        *,
-        enough: bool = True,
-    ) -> Part:
-        """Return the portion of `free` that the contender may be granted.
-
-        `taken` is its earlier grant on the agent in this cycle. If `enough` is false, only its
-        reservations are eligible. Re-raises any error from reading the role's usage.
-        """
-        if contender.framework_id in self.admission.waiting:
-            return Part(EMPTY, "not-admitted")
-        owners = self.reservations.owners(agent)
-        if owners and not may_use(contender.role, owners):
-            return Part(EMPTY, "reserved")
-        if agent.windows and any(not w.role for w in self.in_the_way(contender, agent, stage)):
-            # A window without a role is maintenance. Maintenance also stops tasks on reserved
-            # resources, so nothing can be offered.
-            return Part(EMPTY, "booked")
-        if self.users and stage != "claim" and self.users.why_exhausted(contender):
-            self._hold_back_user(contender, agent)
-            return Part(EMPTY, "limit")
-        if not free.has_reserved:
-            return self._part(contender, agent, free, stage, taken) if enough else _TOO_SMALL
-        # A role's own reservations are exempt from all rules.
-        own = (
-            free.only(partial(_is_reserved_for, contender)) if stage in ("long", "claim") else EMPTY
-        )
-        rest = free.unreserved
-        part = _RESERVED_FOR_OTHERS if enough else _TOO_SMALL
-        if enough and rest:
-            part = self._part(contender, agent, rest, stage, taken)
-        if not own:
-            return part
-        whole = (part.whole if part.resources else taken) + own
-        return Part(part.resources + own, part.code, part.max_task_s, whole)
-
-    def _part(
-        self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
-    ) -> Part:
-        """Return the portion of the unreserved resources `free` that the framework may take."""
-        rest, max_task_s, held, why = free, None, dict[str, int](), "held"
-        if self.holds.may_apply(agent):
-            in_the_way = self.in_the_way(contender, agent, stage)
-            held, why = self.holds.kept(contender, agent, in_the_way, self.now_s)
-        if held or self.calendar.on(agent.agent_id):
-            is_open = self._is_open(contender, agent, stage)
-            rest = self.calendar.available(agent.agent_id, free, is_open, held)
-            why = why if held else "held"
-            # If all free CPUs are withheld, an offer of the remaining memory would be useless.
-            is_useless = "cpus" in held and "cpus" not in rest.scalars and stage != "claim"
-            if not rest or is_useless:
-                return Part(EMPTY, why)
-        code = why if rest is not free else ""
-        if self.options.short_share:
-            # Resources booked for other frameworks count as taken by long tasks, not as free.
-            long = self._split_by_duration(agent, rest if stage == "short" else free, stage, rest)
-            code = "short-only" if long is not rest else code
-            rest, max_task_s = long, self.max_duration_s(stage)
-        if self.quota:
-            rest, code = self._within_caps(contender.role, agent, rest, stage, code)
-        if self.users and stage != "claim" and self.users.why_less(contender, rest.scalars):
-            self._hold_back_user(contender, agent)
-            rest, code = cap_scalars(rest, self._user_maxima(contender)), "limit"
-        if self._max_offer and stage != "claim":
-            left = {n: max(m - taken.scalars.get(n, 0), 0) for n, m in self._max_offer.items()}
-            rest = cap_scalars(rest, left)
-        if not rest:
-            return Part(EMPTY, code)
-        return Part(rest, code, max_task_s, taken + rest if taken else rest)
-
-    def in_the_way(self, contender: Contender, agent: AgentRow, stage: Stage) -> list[Window]:
-        """Return the advance reservations and maintenance that restrict an offer or transaction.
-
-        A transaction is checked with the end time of its tasks. An ordinary offer is checked like a
-        task without a time limit. If every `Need` of the framework has a time limit, the offer is
-        also checked against the shortest of those limits.
-        """
-        ends = [self.now_s + (self.max_duration_s(stage) or math.inf)]
-        if stage == "claim":
-            ends = [self.claim_ends_s]
-        elif stage != "short" and contender.needs and all(n.max_task_s for n in contender.needs):
-            ends.append(self.now_s + min(need.max_task_s or 0.0 for need in contender.needs))
-        found = (w for e in ends for w in windows.in_the_way(agent, contender.role, e, self.now_s))
+        ends, role, needs = [work.ends_s], work.contender.role, work.contender.needs
+        is_open_ended = work.stage in ORDINARY_STAGES and work.stage != "short"
+        if is_open_ended and needs and all(need.max_task_s for need in needs):
+            ends.append(self.now_s + min(need.max_task_s or 0.0 for need in needs))
+        found = (w for end_s in ends for w in windows.in_the_way(agent, role, end_s, self.now_s))
         return list(dict.fromkeys(found))
 
     def has_reservation(self, role: str, agent: AgentRow) -> bool:
@@ -599,21 +477,12 @@ class Headroom:
         notice_s = self.options.revocation_grace_s
         return bool(agent.windows and windows.open_to(agent, role, self.now_s, notice_s))
 
-    def _is_own(self, role: str, agent: AgentRow) -> bool:
+    def is_own(self, role: str, agent: AgentRow) -> bool:
         """Return whether an agent is dedicated, or has an advance reservation for `role`.
 
         Other roles' guarantees do not restrict `role` on such an agent.
         """
         return bool(self.reservations.owners(agent)) or self.has_reservation(role, agent)
-
-    def _is_open(self, contender: Contender, agent: AgentRow, stage: Stage) -> IsOpen:
-        if stage == "claim":
-            return self.may_claim
-        # The scheduling pass cannot book resources for a framework that declares no `Need`. To
-        # reach its guarantee, such a framework may take resources booked for others, unless tasks
-        # were preempted for that booking.
-        is_owed = not contender.needs and self.is_owed(contender, agent, stage)
-        return _is_unpaid if is_owed else partial(_is_offered_to, contender)
 
     def is_owed(self, contender: Contender, agent: AgentRow, stage: Stage) -> bool:
         """Return whether the offer in this stage goes towards the role's unmet guarantee."""
@@ -623,27 +492,25 @@ class Headroom:
         """Return the stage's maximum task duration, or None if it is unlimited."""
         return self.options.short_max_s if stage == "short" else None
 
-    def explain_plan(self, contender: Contender, agent: AgentRow, wanted: Quantities) -> str:
-        """Explain a "plan" skip, which only subclasses produce."""
+    def plan_room(
+        self, work: Work, agent: AgentRow, offered: Quantities | None = None
+    ) -> PlanRoom | None:
+        """Return what the resource plan leaves to the work, or None if there is no plan.
+
+        `offered` is what the other rules leave of the agent's free resources, if those are known.
+        """
+        return None
+
+    def ahead_under_plan(self, work: Work, agent: AgentRow, free: Resources) -> Reason | None:
+        """Return the agents or the consumer that a resource plan puts before a claim, if any."""
+        return None
+
+    def can_use(self, contender: Contender, offered: Resources) -> bool:
+        """Return whether an offer in the "target" stage fits a task. Only plans have that stage."""
         raise NotImplementedError
 
-    def caps(self, role: str, agent: AgentRow) -> Mapping[str, Cap]:
-        """Return the quota caps that apply to the role on the agent."""
-        return self.quota.caps(role, self._is_own(role, agent)) if self.quota else {}
-
-    def eligible(self, contender: Contender, agent: AgentRow, resources: Resources) -> Resources:
-        """Return the part of `resources` that admission and reservations allow the contender."""
-        owners = self.reservations.owners(agent)
-        if contender.framework_id in self.admission.waiting or (
-            owners and not may_use(contender.role, owners)
-        ):
-            return EMPTY
-        if not resources.has_reserved:
-            return resources
-        return resources.unreserved + resources.only(partial(_is_reserved_for, contender))
-
-    def long_task_allowance(self, agent: AgentRow) -> dict[str, int]:
-        """Return the agent's remaining allowance for long tasks, whether or not it is free."""
+    def left_for_long_tasks(self, agent: AgentRow) -> dict[str, int]:
+        """Return what the short-task share leaves to long tasks, whether or not it is free."""
         held = self._view.held_for_long(agent.agent_id)
         granted, whole = self._long.get(agent.agent_id, {}), shared_scalars(agent.total)
         found = {}
@@ -653,14 +520,14 @@ class Headroom:
             found[name] = max(milli - kept - held.get(name, 0) - granted.get(name, 0), 0)
         return found
 
-    def _split_by_duration(
+    def split_by_duration(
         self, agent: AgentRow, free: Resources, stage: Stage, rest: Resources
     ) -> Resources:
         """Restrict `rest`, a subset of `free`, to the stage's short-task or long-task share."""
         last = self._duration_split_cache
         known = last is not None and last[2] is free and last[:2] == (agent.agent_id, stage)
         if last is None or not known:
-            maximum = self.long_task_allowance(agent)
+            maximum = self.left_for_long_tasks(agent)
             if stage == "short":
                 for booking in self.calendar.on(agent.agent_id):
                     add(maximum, subtract(booking.charged, booking.kept))
@@ -672,59 +539,5 @@ class Headroom:
             self._duration_split_cache = last
         return last[4] if rest is free else cap_scalars(rest, last[3])
 
-    def _within_caps(
-        self, role: str, agent: AgentRow, rest: Resources, stage: Stage, code: str
-    ) -> tuple[Resources, str]:
-        own = self._is_own(role, agent)
-        owed = self.quota.owed(role) if stage == "owed" else {}
-        caps = self.quota.caps(role, own)
-        if stage == "owed" and not any(name in rest.scalars for name in owed):
-            return EMPTY, "quota"
-        maximum = {}
-        exhausted = False
-        for name, cap in caps.items():
-            # Beyond its guarantee, the role competes normally in a later stage.
-            amount = min(cap.maximum, owed.get(name, cap.maximum))
-            # Caps apply only to unreserved resources. If the agent has no unreserved amount of this
-            # resource, a transaction may still use a reservation, so do not block it.
-            is_needed = stage != "claim" or name in rest.scalars
-            nothing = not amount and name in ESSENTIAL and is_needed
-            exhausted = exhausted or nothing
-            if nothing or amount < rest.scalars.get(name, 0):
-                maximum[name] = amount
-                if nothing or stage != "owed":
-                    code = cap.code
-                    self._constrained[agent.agent_id] = None
-                    self._backlog.record((role, own), {name: amount})
-        if exhausted:
-            if not own:
-                self._exhausted.add(role)
-                roles = (one for one in self._roster.roles.values() if one.contending)
-                self._all_exhausted = all(one.name in self._exhausted for one in roles)
-            return EMPTY, code
-        return (cap_scalars(rest, maximum) if maximum else rest), code
-
 
 _NO_BOOKINGS: Final = Calendar()
-
-
-def _is_never_open(booking: Booking) -> bool:
-    return False
-
-
-def _is_offered_to(contender: Contender, booking: Booking) -> bool:
-    is_own = booking.state is State.OPEN and booking.owner is contender
-    return is_own or booking.is_left_to(contender)
-
-
-def _is_unpaid(booking: Booking) -> bool:
-    return not booking.wait.paid
-
-
-def _is_reserved_for(contender: Contender, name: str) -> bool:
-    """Return whether the resource key is a reservation that the contender can use."""
-    return (
-        is_reserved(name)
-        and is_for(name, contender.role)
-        and (contender.refines or not is_refined(name))
-    )

@@ -54,16 +54,14 @@ class Holds:
 
     def kept(
         self, contender: Contender, agent: AgentRow, in_the_way: Sequence[Window], now_s: float
-    ) -> tuple[dict[str, int], str]:
-        """Return the resources withheld from a framework, with the skip code of the main reason."""
-        kept, code = {"cpus": self.lent.get(agent.agent_id, 0)}, "held"
+    ) -> dict[str, int]:
+        """Return the resources that are set aside from a framework's point of view."""
+        kept = {"cpus": self.lent.get(agent.agent_id, 0)}
         if in_the_way:
             add(kept, windows.kept_by(agent, in_the_way, self._loads_on(agent), now_s))
-            code = "booked"
         if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
             add(kept, kept_from_cpu_work(contender, agent, self._free_gpus(agent)))
-            code = "booked" if in_the_way else "gpu-only"
-        return {name: milli for name, milli in kept.items() if milli}, code
+        return {name: milli for name, milli in kept.items() if milli}
 
     def take(self, role: str, agent: AgentRow, amounts: Quantities, until_s: float) -> None:
         """Record a new allocation that the master's resource ledger does not show yet."""

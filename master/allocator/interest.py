@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from master.allocator.allowance import allowance
 from master.allocator.cycle import skip_code
 from master.allocator.headroom import Headroom, Part
 from master.allocator.quantities import ESSENTIAL
 from master.allocator.roles import Contender, Roster
 from master.allocator.user_caps import UserCaps
+from master.allocator.work import Work
 from mesos_py.allocation import AgentRow, ClusterView, Grant
 from mesos_py.policy import ancestors, is_under
 
@@ -17,7 +19,7 @@ def can_use(
     """Check suppression, admission, reservations, filters, constraints and minimum sizes."""
     if not contender.contending:
         return False
-    resources = headroom.eligible(contender, agent, offered.resources)
+    resources = allowance(headroom, Work(contender, "interest"), agent, offered.resources).resources
     part = Part(resources, max_task_s=offered.max_task_s, whole=resources)
     code = skip_code(contender, agent, resources, part, now_s)
     if code == "too-small" and resources:

@@ -44,6 +44,11 @@ def covers(amounts: Quantities, wanted: Quantities) -> bool:
     return True
 
 
+def exceeds(amounts: Quantities, most: Quantities) -> bool:
+    """Return whether an amount is above its maximum. `most` omits unrestricted resources."""
+    return any(amounts[name] > milli for name, milli in most.items() if name in amounts)
+
+
 def times_in(amounts: Quantities, size: Quantities) -> int:
     """Return how many times `size` fits into `amounts`. `size` must not be empty."""
     return max(0, min([amounts.get(name, 0) // milli for name, milli in size.items()]))

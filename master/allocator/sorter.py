@@ -26,6 +26,7 @@ from master.allocator.past_usage import Past, with_past
 from master.allocator.quantities import add
 from master.allocator.roles import Contender, Role
 from mesos_py.allocation import ClusterView
+from mesos_py.model.messages import Message, role_name
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
@@ -248,7 +249,7 @@ class DrfSorter:
         if theirs.kind == "user":
             text += ", comparing their users"
         elif names != (winner.role, contender.role):
-            text += f", comparing role {names[0]!r} and role {names[1]!r}"
+            return Message(text, ", comparing ", role_name(names[0]), " and ", role_name(names[1]))
         return text
 
     def positions(self) -> Positions:

@@ -10,14 +10,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from master.allocator.needs import allocated
 from master.allocator.quantities import ESSENTIAL, Quantities, add, covers, subtract
 from master.allocator.roles import Contender, Roster
+from master.allocator.rules import Reason, Rule
 from mesos_py.allocation import ClusterView, Need, Tenant
+from mesos_py.model.messages import Message, role_name
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.policy import RolePolicy, ancestors, is_under
+from mesos_py.resources import Resources
 from mesos_py.resources.wording import amount_in_words
 
 
@@ -29,8 +32,26 @@ def job_cap(policies: Mapping[str, RolePolicy], role: str) -> tuple[str, int] | 
     return None
 
 
-def job_cap_reason(role: str, most: int) -> str:
-    return f"role {role!r} limits each user to {most} running {'job' if most == 1 else 'jobs'}"
+def job_cap_reason(role: str, most: int) -> Message:
+    jobs = "job" if most == 1 else "jobs"
+    return role_name(role) + f" limits each user to {most} running {jobs}"
+
+
+def describe_cap(reason: Reason) -> Message:
+    """Put the reason of a per-user cap into words."""
+    if reason.rule is Rule.USER_JOBS:
+        return job_cap_reason(reason.role, reason.limit)
+    name = reason.resource
+    text = role_name(reason.role) + f" limits each user to {amount_in_words(name, reason.limit)}"
+    if not reason.wanted:
+        return text
+    return f"it can never start: it needs {amount_in_words(name, reason.wanted[name])}, and " + text
+
+
+def need_of_task(contender: Contender, need_name: str, resources: Resources) -> Need:
+    """Describe a task of a transaction. Unless its `Need` says otherwise, it is a batch job."""
+    named = (need for need in reversed(contender.needs) if need.name == need_name)
+    return replace(next(named, Need(contender.role, resources)), resources=resources.plain)
 
 
 def job_of(framework_id: str, task_id: str, unit: UnitLabels) -> Hashable:
@@ -66,26 +87,26 @@ class UserCaps:
         self._with_offers = with_offers
         self._usages: dict[tuple[str, str], _Usage] = {}
 
-    def fitting(self, contender: Contender, need: Need, count: int) -> tuple[int, str]:
+    def fitting(self, contender: Contender, need: Need, count: int) -> tuple[int, Reason | None]:
         """Return how many of `count` tasks the caps allow, and the reason if that is not all.
 
         A gang is allowed entirely or not at all.
         """
         if not self._policies:
-            return count, ""
-        size, together, why = need.resources.scalars, count if need.gang else 1, ""
+            return count, None
+        size, together, why = need.resources.scalars, count if need.gang else 1, None
         role, left = self._resources_left(contender)
         for name in (each for each in left if each in size):
             if left[name] < count * size[name]:
                 count, why = left[name] // size[name], self._limit_reason(role, name)
                 if (wanted := together * size[name]) > self._policies[role].user_limit[name]:
-                    amount = amount_in_words(name, wanted)
-                    return 0, f"it can never start: it needs {amount}, and {why}"
+                    why.wanted = {name: wanted}
+                    return 0, why
         if cap := job_cap(self._policies, contender.role):
             usage = self._usage(cap[0], contender.user)
             jobs_left = max(0, cap[1] - usage.jobs)
             if jobs_left < _new_jobs(usage, contender, need, count):
-                count, why = jobs_left, job_cap_reason(*cap)
+                count, why = jobs_left, Reason(Rule.USER_JOBS, role=cap[0], limit=cap[1])
         return count if count >= together else 0, why
 
     def lacking(self, contender: Contender, need: Need, count: int) -> set[str]:
@@ -137,23 +158,25 @@ class UserCaps:
             return dict.fromkeys(ESSENTIAL, 0)
         return self._resources_left(contender)[1]
 
-    def why_exhausted(self, contender: Contender) -> str:
-        """Name the cap that keeps a framework from starting any task, or return ""."""
+    def why_exhausted(self, contender: Contender) -> Reason | None:
+        """Return the cap that keeps a framework from starting any task, if there is one."""
         if cap := job_cap(self._policies, contender.role):
             usage = self._usage(cap[0], contender.user)
             is_batch = all(_new_jobs(usage, contender, need, 1) for need in contender.needs)
             if usage.jobs >= cap[1] and is_batch:
-                return job_cap_reason(*cap)
+                return Reason(Rule.USER_JOBS, role=cap[0], limit=cap[1])
         return self.why_less(contender, dict.fromkeys(ESSENTIAL, 1))
 
-    def why_less(self, contender: Contender, amounts: Quantities) -> str:
-        """Name the `user_limit` that denies `amounts`, or return ""."""
+    def why_less(self, contender: Contender, amounts: Quantities) -> Reason | None:
+        """Return the `user_limit` that `amounts` would exceed, if there is one."""
         role, left = self._resources_left(contender)
-        return next((self._limit_reason(role, n) for n in left if left[n] < amounts.get(n, 0)), "")
+        return next(
+            (self._limit_reason(role, n) for n in left if left[n] < amounts.get(n, 0)), None
+        )
 
-    def _limit_reason(self, role: str, name: str) -> str:
-        limit = amount_in_words(name, self._policies[role].user_limit[name])
-        return f"role {role!r} limits each user to {limit}"
+    def _limit_reason(self, role: str, name: str) -> Reason:
+        limit = self._policies[role].user_limit[name]
+        return Reason(Rule.USER_LIMIT, role=role, resource=name, limit=limit)
 
     def _usages_of(self, contender: Contender) -> list[_Usage]:
         roles = ancestors(contender.role) if self._policies else ()

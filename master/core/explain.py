@@ -2,6 +2,8 @@
 
 The findings combine the allocator's skip reasons, declared needs, usage and role policies. Nothing
 here changes state.
+
+A finding that quotes anything must be a `Message`. `Disclosure` hides what a plain string quotes.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import NotFound
+from mesos_py.model.messages import Message, framework_name, joined, role_name, untyped
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.policy import ancestors
@@ -58,12 +61,12 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     if uncovered:
         found.extend(c.allocator.explain_needs(framework.framework_id, c.ledger, now.monotonic_s))
     if uncovered or not framework.requests:
-        found.extend(devices.findings(c))
+        found.extend(map(Message, devices.findings(c)))
     found.extend(plans.findings(c, framework, now))
     waits = _launch_waits(c, framework)
     for (host, reason), count in waits.most_common(MAX_REASONS):
         tasks = "1 task is" if count == 1 else f"{count} tasks are"
-        found.append(f"{tasks} starting on {host}: {reason}")
+        found.append(f"{tasks} starting on {host}: " + untyped(reason, framework.framework_id))
     running = sum(not is_terminal(task.state) for task in framework.tasks.values()) - waits.total()
     if running and not uncovered:
         tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
@@ -134,10 +137,14 @@ def _offer_findings(c: Cluster, framework: Framework) -> list[str]:
 
 def _skip_findings(skips: list[Skip]) -> list[str]:
     """Format the allocator's skip reasons, up to MAX_REASONS."""
-    found = [f"{skip.message} ({skip.code})" for skip in skips[:MAX_REASONS]]
+    found: list[str] = [_with_code(skip) for skip in skips[:MAX_REASONS]]
     if len(skips) > MAX_REASONS:
         found.append(f"{len(skips) - MAX_REASONS} more similar reasons")
     return found
+
+
+def _with_code(skip: Skip) -> Message:
+    return untyped(skip.message) + f" ({skip.code})"
 
 
 def _unreachable(c: Cluster) -> list[str]:
@@ -165,8 +172,9 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     """Describe the current state of a launched task."""
     agent = c.agents.get(task.agent_id)
     where = agent.info.hostname if agent is not None else task.agent_id
-    found = [f"task {task.task_id!r} is {short_name(task.state)} on {where}"]
-    found += loan_findings(task)
+    found: list[str] = [Message(f"task {task.task_id!r} is {short_name(task.state)} on {where}")]
+    # Loans and statuses keep their reasons as plain text, as the framework has received them.
+    found += (untyped(each, framework.framework_id) for each in loan_findings(task))
     if task.statuses:
         latest = task.statuses[-1]
         if latest.HasField("healthy"):
@@ -175,7 +183,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
         reason = name_of(pb.TaskStatus.Reason, latest.reason) if latest.HasField("reason") else ""
         detail = ": ".join(part for part in (reason, latest.message) if part)
         if detail:
-            found.append(detail)
+            found.append(untyped(detail, framework.framework_id))
     return found + task_connection_findings(c, framework, task)
 
 
@@ -232,7 +240,7 @@ def usage_findings(c: Cluster, framework: Framework) -> list[str]:
     # A caller who may view this framework may view the others with the same Unix user.
     visible = (each for each in c.frameworks.values() if each.info.user == framework.info.user)
     share = dominant_share(c, (each for each in visible if c.user_of(each) == user))
-    return [f"user {user!r} holds {share:.1%} of the cluster"]
+    return [Message(f"user {user!r} holds {share:.1%} of the cluster")]
 
 
 def dominant_share(c: Cluster, frameworks: Iterable[Framework]) -> float:
@@ -299,13 +307,13 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
             for what, maximum in limit.items()
             if c.ledger.held_under(name).get(what, 0) >= maximum
         ]
-        label = "its limit" if name == role else f"the limit of role {name!r}"
+        label = "its limit" if name == role else "the limit of " + role_name(name)
         if reached:
             found.append(
-                f"{label} is reached: {_format_scalars({what: limit[what] for what in reached})}"
+                label + f" is reached: {_format_scalars({what: limit[what] for what in reached})}"
             )
         elif limit:
-            found.append(f"{label} is {_format_scalars(limit)}")
+            found.append(label + f" is {_format_scalars(limit)}")
     if policy.need_limit:
         found.append(
             f"each of its frameworks may declare needs of up to "
@@ -322,21 +330,21 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
 
 
 def _describe_member(c: Cluster, framework: Framework, role: str, now: Now) -> str:
-    name = f"framework {framework.info.name!r} ({framework.framework_id})"
+    name = framework_name(framework.info.name, framework.framework_id)
     if not framework.connected:
-        return f"{name} is not connected"
+        return name + " is not connected"
     if role in framework.suppressed:
-        return f"{name} has suppressed offers in this role"
+        return name + " has suppressed offers in this role"
     skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
     if not skips:
-        return f"{name} has an offer outstanding or due"
+        return name + " has an offer outstanding or due"
     more = len(skips) - 1
     rest = f" (and {more} more reason{'s' if more > 1 else ''})" if more else ""
-    return f"{name}: {skips[0].message} ({skips[0].code}){rest}"
+    return Message(name, ": ", _with_code(skips[0]), rest)
 
 
 def _describe_usage(each: Standing) -> str:
-    parts = [f"role {each.role!r} has a usage of {each.share:.1%}"]
+    parts: list[str] = [role_name(each.role) + f" has a usage of {each.share:.1%}"]
     if each.weight != 1:
         parts.append(f"{each.weighted_share:.1%} at weight {each.weight:g}")
     if each.position:
@@ -347,7 +355,7 @@ def _describe_usage(each: Standing) -> str:
         parts.append(f"a share of at least {_format_scalars(each.guarantee)}")
     if each.lacking:
         parts.append(f"lacks {_format_scalars(each.lacking)} of what it needs")
-    return ", ".join(parts)
+    return joined(", ", parts)
 
 
 def _shortfall(wanted: Mapping[str, int], held: Mapping[str, int]) -> dict[str, int]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Self
 
+from mesos_py.model.messages import Message, untyped
 
-class Decision(str):
+
+class Decision(Message):
     """A finding that states the allocator's decision about the waiting tasks of one need.
-
-    This is a `str` because findings are lists of strings in the public interfaces.
 
     Attributes:
         need: The name of the need, or "" if it has none.
@@ -18,7 +18,7 @@ class Decision(str):
     need: str
 
     def __new__(cls, text: str, need: str = "") -> Self:
-        decision = super().__new__(cls, text)
+        decision = super().__new__(cls, untyped(text))
         decision.need = need
         return decision
 
@@ -27,6 +27,6 @@ def with_decisions(findings: Iterable[str], needs: Mapping[int, str]) -> Iterato
     """Yield a framework's findings. `needs` has the need of each decision, by position."""
     for position, finding in enumerate(findings):
         if position in needs:
-            yield Decision(finding, needs[position])
+            yield Decision(Message(finding), needs[position])
         else:
             yield finding

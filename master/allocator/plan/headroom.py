@@ -17,24 +17,25 @@ from typing import Final
 
 from master.allocator.admission import Admission
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import Headroom, Part, Stage
+from master.allocator.headroom import Headroom, Part, PlanRoom
 from master.allocator.needs import allocated, unmet
-from master.allocator.plan import advance_reservations, reasons
+from master.allocator.plan import advance_reservations, turns
 from master.allocator.plan.blocked import Blocked
 from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Key
 from master.allocator.plan.demand import EVIDENCE_S
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import agents_of
-from master.allocator.quantities import ESSENTIAL, Quantities, add, cap_scalars, covers, tighter
+from master.allocator.quantities import ESSENTIAL, Quantities, add, covers, exceeds
 from master.allocator.roles import Contender
+from master.allocator.rules import Reason, Rule
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.sorter import Sorter
+from master.allocator.work import ORDINARY_STAGES, Stage, Work
 from mesos_py.allocation import AgentRow, ClusterView, Need
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
+from mesos_py.resources.vector import MILLI, WHOLE_ONLY
 
-_BLOCKED: Final = Part(EMPTY, "plan")
 _PLAN_STAGES: Final = ("poll", "target")
 _PROCESSORS: Final = ("cpus", "gpus")
 # If there are this many times more consumers than candidate frameworks, sort only the candidates'
@@ -43,7 +44,7 @@ _SPARSE: Final = 8
 
 
 class PlanHeadroom(Headroom):
-    """A `Headroom` that also enforces a resource plan.
+    """A `Headroom` that also keeps the accounts of a resource plan.
 
     Attributes:
         polled: By group, the idle frameworks that are due an offer to test their demand.
@@ -194,55 +195,52 @@ class PlanHeadroom(Headroom):
         book = self.state.placed[agent.agent_id]
         return book.key(book.leaf(contender.role).index)[0] == OWN
 
-    # --- Sizes -----------------------------------------------------------------------------------
+    def retry_later(self, work: Work, agent: AgentRow, cuts: Iterable[Reason]) -> None:
+        super().retry_later(work, agent, cuts)
+        for cut in cuts:
+            if cut.book is None:
+                continue
+            if work.stage in ("long", "short"):
+                self.blocked[cut.book.name].add(work.contender, cut.most)
+            elif work.stage == "poll" and cut.resource:
+                # The consumer has no CPUs or memory left for a trial offer.
+                self._end_poll(cut.book, work.contender)
 
-    def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> str:
-        if code := super().refusal(contender, agent, amounts):
-            return code
-        return "plan" if _exceeds(amounts, self._allowance(contender, agent)) else ""
+    # --- What `allowance` reads ------------------------------------------------------------------
 
-    def maxima(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        return tighter(super().maxima(contender, agent), self._allowance(contender, agent))
+    def plan_room(self, work: Work, agent: AgentRow, offered: Quantities | None = None) -> PlanRoom:
+        contender, book = work.contender, self.state.placed[agent.agent_id]
+        is_closed = book.is_closed(agent.agent_id, book.leaf(contender.role))
+        most, preferred = self._available(book, contender.role, agent, is_closed), None
+        if offered is not None and work.stage in ORDINARY_STAGES:
+            if not self.has_reservation(contender.role, agent):
+                preferred = self._preferred(book, contender)
+            if preferred is not None:
+                most = dict.fromkeys(most, 0)
+            if work.stage in _PLAN_STAGES:
+                self._cut_to_goal(book, contender, work.stage, most, offered)
+        if not book.sizes[agent.agent_id].scalars:
+            return PlanRoom(most, Rule.NO_SLOT, book)
+        if is_closed:
+            return PlanRoom(most, Rule.EXCLUSIVE, book)
+        return PlanRoom(most, Rule.PLAN if preferred is None else Rule.PREFERENCE, book, preferred)
 
-    def _allowance(self, contender: Contender, agent: AgentRow) -> dict[str, int]:
-        """Return the most that the plan's limits and ownership let a framework take on an agent."""
-        book, role = self.state.placed[agent.agent_id], contender.role
-        leaf = book.leaf(role)
-        if book.is_closed(agent.agent_id, leaf):
-            most = dict.fromkeys(book.names, 0)
-        else:
-            most = book.available(leaf)
+    def ahead_under_plan(self, work: Work, agent: AgentRow, free: Resources) -> Reason | None:
+        # A deficit that is tolerated for the claim must not count in favour of its rivals.
+        with self.relaxed((), {}):
+            return turns.ahead_of(self, work, agent, free)
+
+    def can_use(self, contender: Contender, offered: Resources) -> bool:
+        return self.state.demand.can_use(contender, offered)
+
+    def _available(self, book: Book, role: str, agent: AgentRow, is_closed: bool) -> dict[str, int]:
+        """Return the most that the plan's limits and ownership leave to a role on an agent."""
+        most = dict.fromkeys(book.names, 0) if is_closed else book.available(book.leaf(role))
         notice_s = self.options.revocation_grace_s
         if agent.windows and (own := windows.open_to(agent, role, self.now_s, notice_s)):
             for name, milli in advance_reservations.allowance(book, role, agent, own).items():
                 most[name] = max(most[name], milli)
         return most
-
-    def _part(
-        self, contender: Contender, agent: AgentRow, free: Resources, stage: Stage, taken: Resources
-    ) -> Part:
-        part = super()._part(contender, agent, free, stage, taken)
-        offered = part.resources
-        if not offered:
-            return part
-        book = self.state.placed[agent.agent_id]
-        most = self._allowance(contender, agent)
-        is_placed_freely = stage == "claim" or self.has_reservation(contender.role, agent)
-        if not is_placed_freely and self._preferred(book, contender) is not None:
-            most = dict.fromkeys(most, 0)
-        if stage in _PLAN_STAGES:
-            self._cut_to_goal(book, contender, stage, most, offered.scalars)
-        elif stage != "claim" and _exceeds(offered.scalars, most):
-            self.blocked[book.name].add(contender, most)
-        cut = cap_scalars(offered, most)
-        if cut is not offered:
-            is_useless = any(n in offered.scalars and n not in cut.scalars for n in ESSENTIAL)
-            if not cut or (is_useless and stage != "claim"):
-                return _BLOCKED
-            part = Part(cut, "plan", part.max_task_s, taken + cut if taken else cut)
-        if stage == "target" and not self.state.demand.can_use(contender, part.whole):
-            return _BLOCKED
-        return part
 
     def _cut_to_goal(
         self, book: Book, contender: Contender, stage: Stage, most: dict[str, int], free: Quantities
@@ -258,8 +256,6 @@ class PlanHeadroom(Headroom):
                 most[name] = max(0, min(most[name], goal[name] - held))
         parts = [most[name] / free[name] for name in ESSENTIAL if name in most and name in free]
         fraction = min(parts, default=1.0)
-        if stage == "poll" and not fraction:
-            self._end_poll(book, contender)
         if not 0 < fraction < 1:
             return
         # Reduce the other resources in proportion, so that the next framework can use the rest of
@@ -274,17 +270,6 @@ class PlanHeadroom(Headroom):
     def _end_poll(self, book: Book, contender: Contender) -> None:
         del self.polled[book.group.name][contender]
         self.state.demand.record_decline(contender, book.group.name, self.now_s + EVIDENCE_S)
-
-    def explain_plan(self, contender: Contender, agent: AgentRow, wanted: Quantities) -> str:
-        book = self.state.placed[agent.agent_id]
-        leaf = book.leaf(contender.role)
-        if not book.sizes[agent.agent_id].scalars:
-            return "the agent is smaller than one slot"
-        if book.is_closed(agent.agent_id, leaf):
-            return f"another consumer uses the agent, and group {book.group.name!r} is exclusive"
-        if not wanted and (other := self._preferred(book, contender)) is not None:
-            return f"consumer {leaf.path} {reasons.prefers(book, other, leaf)}"
-        return f"consumer {leaf.path}: {reasons.why_no_room(book, leaf, wanted)}"
 
     def unblocked(self, book: Book) -> list[Contender]:
         """Return the frameworks that may now take resources that the plan withheld from them."""
@@ -345,7 +330,7 @@ class PlanHeadroom(Headroom):
             guess = Need(contender.role, Resources(self.state.guessed_size(book, contender)))
             need = contender.needs[-1] if contender.needs else guess
         size = need.resources
-        if not size or _exceeds(size.scalars, book.available(book.leaf(contender.role))):
+        if not size or exceeds(size.scalars, book.available(book.leaf(contender.role))):
             return False
         # Free resources only shrink during an allocation cycle, so an agent that was too full stays
         # too full. Resume the search where the previous one stopped.
@@ -366,18 +351,14 @@ class PlanHeadroom(Headroom):
             return False
         vacant = {name: book.vacant(agent_id, name) for name in book.names}
         if self.holds.may_apply(agent):
-            in_the_way = self.in_the_way(contender, agent, "long")
-            kept, _ = self.holds.kept(contender, agent, in_the_way, self.now_s)
+            in_the_way = self.in_the_way(Work(contender, "long"), agent)
+            kept = self.holds.kept(contender, agent, in_the_way, self.now_s)
             vacant = {name: milli - kept.get(name, 0) for name, milli in vacant.items()}
         return (
-            not _exceeds(size.scalars, vacant)
+            not exceeds(size.scalars, vacant)
             and blocked_until(contender.refusals.get(agent_id, ()), size, self.now_s) is None
             and not self.refusal(contender, agent, size.scalars)
         )
-
-
-def _exceeds(amounts: Quantities, most: Quantities) -> bool:
-    return not covers(most, {name: amounts[name] for name in most if name in amounts})
 
 
 def _poll_size(book: Book, contender: Contender) -> dict[str, int]:

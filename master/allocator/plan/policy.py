@@ -18,6 +18,7 @@ from master.allocator.roles import Contender
 from master.allocator.scheduler.policy import Cause, Policy, Pool, Spent, Terms
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.waits import Wait
+from mesos_py.model.messages import Message
 
 
 class PlanPolicy(Retargeting):
@@ -195,7 +196,8 @@ class PlanPolicy(Retargeting):
                 leaf, wanted = book.leaf(wait.contender.role), scaled(wait.size, wait.together)
                 if book.siblings and book.tasks_within_limit(leaf, wait.size) < wait.together:
                     return f"consumer {leaf.path}: its limit is too low for it (plan)"
-                return f"consumer {leaf.path}: {reasons.why_no_room(book, leaf, wanted)} (plan)"
+                why = reasons.why_no_room(book, leaf, wanted)
+                return Message(f"consumer {leaf.path}: ", why, " (plan)")
         return "the agents that it can use have no slots (plan)"
 
     def why_held_back(self, wait: Wait) -> str:

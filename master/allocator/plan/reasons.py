@@ -9,6 +9,7 @@ from master.allocator.plan.model import UNPLANNED, Plan
 from master.allocator.plan.tree import Node
 from master.allocator.quantities import Quantities, subtract
 from master.allocator.roles import Contender
+from mesos_py.model.messages import Message, consumer_name, framework_name, role_name
 from mesos_py.resources.vector import MILLI, milli_text
 from mesos_py.resources.wording import amount_in_words, scalars_in_words
 
@@ -21,15 +22,10 @@ def units_text(plan: Plan, units: Iterable[int]) -> str:
     return ";".join(f"{name}:{milli_text(each)}" for name, each in pairs if each) or "0"
 
 
-def framework_text(contender: Contender) -> str:
-    """Format a framework's name so that it can be redacted for other tenants."""
-    return f"framework {contender.name!r} ({contender.framework_id})"
-
-
 def place(book: Book) -> str:
-    """Describe the agents that `book` covers, naming their owner in a form that can be redacted."""
+    """Describe the agents that `book` covers, and name their owner."""
     group = f"in group {book.group.name!r}"
-    return f"on the hosts of {_owner(book)} {group}" if book.owner else group
+    return "on the hosts of " + _owner(book) + f" {group}" if book.owner else group
 
 
 def prefers(book: Book, other: Book, leaf: Node) -> str:
@@ -37,45 +33,49 @@ def prefers(book: Book, other: Book, leaf: Node) -> str:
     if other.tier(leaf) == book.tier(leaf):
         return f"prefers group {other.group.name!r}, which has room"
     if other.is_home(leaf):
-        return f"first uses the hosts of {_owner(other)}, which have room"
-    return f"uses the hosts of {_owner(book)} last, and other agents have room"
+        return "first uses the hosts of " + _owner(other) + ", which have room"
+    return "uses the hosts of " + _owner(book) + " last, and other agents have room"
 
 
-def _owner(book: Book) -> str:
-    return f"role {book.owner.removesuffix('/.')!r}"
+def _owner(book: Book) -> Message:
+    return role_name(book.owner.removesuffix("/."))
 
 
 def reclaimed(book: Book, beneficiary: Contender, victim_role: str) -> str:
     """Build the reason that a victim's framework is given."""
     claimant, victim = book.leaf(beneficiary.role), book.leaf(victim_role)
     if victim is claimant:
-        return (
-            f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
-            f"consumer {victim.path}"
+        return Message(
+            "reclaimed for ",
+            framework_name(beneficiary.name, beneficiary.framework_id),
+            f", which has less than its share of consumer {victim.path}",
         )
     owned = _in_words(book, {column.name: column.owned[claimant.index] for column in book.columns})
     if book.owner == claimant.path:
         owned = "this host"
-    return (
-        f"reclaimed for {_consumer(claimant)}, which owns {owned} and uses "
-        f"{_in_words(book, book.held(claimant))}; {_excess(book, victim)}"
+    return Message(
+        "reclaimed for ",
+        _consumer(claimant),
+        f", which owns {owned} and uses {_in_words(book, book.held(claimant))}; ",
+        _excess(book, victim),
     )
 
 
 def rebalanced(book: Book, victim: Node) -> str:
     """Build the reason for a reclaim after a change of plan or interval."""
-    return f"reclaimed after a change of plan {book.tree.plan.name!r}: {_excess(book, victim)}"
+    return Message(
+        f"reclaimed after a change of plan {book.tree.plan.name!r}: ", _excess(book, victim)
+    )
 
 
 def _excess(book: Book, victim: Node) -> str:
     held, target = _in_words(book, book.held(victim)), _in_words(book, book.usable_target(victim))
-    return f"{_consumer(victim)} uses {held}, but its share is {target}"
+    return Message(_consumer(victim), f" uses {held}, but its share is {target}")
 
 
 def _consumer(leaf: Node) -> str:
-    """Name a consumer in a form that can be redacted."""
     is_planned = leaf.path != UNPLANNED
-    return f"role {leaf.path.removesuffix('/.')!r}" if is_planned else "the work outside the plan"
+    return role_name(leaf.path.removesuffix("/.")) if is_planned else "the work outside the plan"
 
 
 def _in_words(book: Book, amounts: Quantities) -> str:
@@ -117,12 +117,14 @@ def why_no_room(book: Book, leaf: Node, wanted: Quantities) -> str:
         return found
     is_guest = not (more or book.is_home(leaf))
     if is_guest and (why := _why_not_lent(book, leaf, dimension, room.held[leaf.index])):
-        return f"{_owner(book)} owns the host, and {why}"
+        return Message(_owner(book), " owns the host, and ", why)
     if more:
         return f"it can share or borrow only another {_amount(book, dimension, more)}"
     borrowed = room.held[leaf.index] - room.column.owned[leaf.index]
     loans = _why_no_loan(book, leaf, dimension, borrowed)
-    return f"the shared resources are in use, the free ones belong to other owners, and {loans}"
+    return Message(
+        "the shared resources are in use, the free ones belong to other owners, and ", loans
+    )
 
 
 def why_not_more(book: Book, leaf: Node) -> str | None:
@@ -149,13 +151,13 @@ def why_not_more(book: Book, leaf: Node) -> str | None:
     if book.owner == leaf.path:
         return "it has all of its hosts"
     if why := _why_not_lent(book, leaf, dimension, target.borrow[index]):
-        return f"{_owner(book)} owns these hosts, and {why}"
+        return Message(_owner(book), " owns these hosts, and ", why)
     pools = f"it gets {_amount(book, dimension, target.share[index])} of the shared resources"
     for node in (leaf, *leaf.capped):
         if sum(target.share[node.index : node.end]) >= column.share_limit[node.index]:
             limit = _amount(book, dimension, column.share_limit[node.index])
             pools = f"{_subject(leaf, node)} has reached its share_limit of {limit}"
-    return f"{pools}, and {_why_no_loan(book, leaf, dimension, target.borrow[index])}"
+    return Message(pools, ", and ", _why_no_loan(book, leaf, dimension, target.borrow[index]))
 
 
 def _limit_reached(
@@ -201,7 +203,7 @@ def _why_no_loan(book: Book, leaf: Node, dimension: int, borrowed: int) -> str:
     for lender in book.tree.lenders:
         if leaf.lenders >> lender.index & 1 and target.kept[lender.index]:
             limit = _amount(book, dimension, column.lend[lender.index])
-            return f"{lender.path} lends at most {limit} (lend_limit)"
+            return consumer_name(lender.path) + f" lends at most {limit} (lend_limit)"
     return "the lenders have nothing more that is idle"
 
 

@@ -17,6 +17,7 @@ from master.allocator.roles import Contender
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.reasons import describe, subject
 from master.allocator.scheduler.waits import Wait
+from mesos_py.model.messages import Message, framework_name, joined
 from mesos_py.resources.wording import in_words
 
 # The maximum number of waiting requests that the report explains for one consumer.
@@ -42,24 +43,26 @@ class Report:
     def why_waiting(self, book: Book, leaf: Node) -> str:
         """Return why a consumer gets no more resources in a group, or "" if it wants no more."""
         causes = dict.fromkeys(islice(self._causes(book, leaf), _MAX_NEEDS))
-        return "; ".join([*self._position(book, leaf), *causes])
+        return joined("; ", [*self._position(book, leaf), *causes])
 
     def of_role(self, role: str, contender: Contender | None = None) -> list[str]:
         """Describe the state of a role's consumer on each set of agents that it uses or may use.
 
         If `contender` is given, its waiting tasks are omitted, because `explain_needs` covers them.
         """
-        found = []
+        found: list[str] = []
         for book in self.state.books.values():
             name, leaf = book.group.name, book.leaf(role)
             if not (book.sizes and book.concerns(leaf)):
                 continue
-            text = f"consumer {leaf.path} {reasons.place(book)} {reasons.position(book, leaf)}"
+            text = Message(
+                f"consumer {leaf.path} ", reasons.place(book), " ", reasons.position(book, leaf)
+            )
             if contender is None:
                 why = self.why_waiting(book, leaf)
             else:
-                why = "; ".join(self._position(book, leaf))
-            text += f": {why}" if why else ""
+                why = joined("; ", self._position(book, leaf))
+            text = joined(": ", (text, why))
             if contender and self.state.demand.state(contender, name, self._now_s) is State.IDLE:
                 text += "; the framework did not use its last offer, so it counts as idle"
             found.append(text)
@@ -84,23 +87,25 @@ class Report:
 
     def _causes(self, book: Book, leaf: Node) -> Iterator[str]:
         for one in self.state.members_of(leaf):
-            name = reasons.framework_text(one)
+            name = framework_name(one.name, one.framework_id)
             for wait in self._waits.get(one, ()):
                 done = self._pass()
                 reach, what = done.model.policy.reach, subject(wait)
                 if why := done.model.rules.admission.waiting.get(one.framework_id):
-                    yield f"{name} is not admitted: {why}"
+                    yield Message(name, " is not admitted: ", why)
                 elif not (mask := reach.of_need(one, wait.need)):
-                    yield f"{name}, {what}: no agent matches its size and placement and is active"
+                    yield name + f", {what}: no agent matches its size and placement and is active"
                 elif not reach.can_fit(one, wait.need, wait.together):
-                    yield f"{name}, {what}: its agents could not hold all of it"
+                    yield name + f", {what}: its agents could not hold all of it"
                 elif not mask & agents_of(book, reach) and wait in done.verdicts:
                     where = "on other hosts" if book.siblings else "in other groups"
-                    yield f"{name}, {what}: it can run only {where}"
+                    yield name + f", {what}: it can run only {where}"
                 elif why := describe(done, wait):
                     if _is_fragmented(book, done, wait):
-                        why = f"no single agent has {in_words(wait.need.resources)} free; {why}"
-                    yield f"{name}, {what}: {why}"
+                        why = Message(
+                            f"no single agent has {in_words(wait.need.resources)} free; ", why
+                        )
+                    yield Message(name, f", {what}: ", why)
 
 
 def _is_fragmented(book: Book, done: Pass, wait: Wait) -> bool:

@@ -9,6 +9,7 @@ from master.allocator.plan.book import Key
 from master.allocator.plan.state import PlanState
 from master.allocator.roles import Contender
 from master.allocator.sorter import Positions, Sorter
+from mesos_py.model.messages import Message, consumer_name
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
@@ -41,7 +42,7 @@ class LeafSorter:
         mine, theirs = (self._state.plan.leaf_of(each.role) for each in (contender, winner))
         if mine == theirs:
             return self._drf().explain_rank(contender, winner)
-        return f"the plan puts consumer {theirs} before {mine}"
+        return Message("the plan puts consumer ", consumer_name(theirs), f" before {mine}")
 
     def positions(self) -> Positions:
         """Rank each role among its siblings by its first leaf in the default group's order."""

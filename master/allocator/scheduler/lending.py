@@ -31,6 +31,7 @@ from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Pause
 from mesos_py.model.loans import BORROWER_SLOWDOWN, MAX_LENT_S, longest_loan_s
+from mesos_py.model.messages import framework_name
 from mesos_py.model.task_units import MAX_SHORT_LIMIT_S
 
 # A loan outlasts the borrower's time limit by at least this margin, to allow for the launch. A new
@@ -213,7 +214,7 @@ class Lending:
         for unit in (each for each in model.lenders if not each.is_lending):
             borrower = max(borrowers.get(task.agent_id, "") for task in unit.tasks)
             row, until_s = model.policy.roster.row(borrower), self._loan_ends_s(unit)
-            reason = f"for short work of framework {row.name if row else ''!r} ({borrower})"
+            reason = "for short work of " + framework_name(row.name if row else "", borrower)
             for task in unit.tasks:
                 yield Pause(task.framework_id, task.agent_id, task.task_id, until_s, reason)
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from master.allocator.allowance import Allowance, allowance
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
 from master.allocator.holds import kept_from_cpu_work
@@ -22,6 +23,7 @@ from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import Unit, Units, cpus_of
 from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
+from master.allocator.work import Work
 from mesos_py.allocation import AgentRow, Tenant, Window
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import kept_for_gpus
@@ -295,7 +297,7 @@ class Model:
     def refusal(
         self, wait: Wait, site: Site, amounts: Quantities, *, is_moved: bool = False
     ) -> str:
-        """Return the skip code of the rule, such as quota, that denies `amounts`, or "".
+        """Return the `Reason` of the rule, such as quota, that denies `amounts`, or "".
 
         `is_moved` means that the resources come from other tasks, by a preemption or a loan.
         """
@@ -309,7 +311,12 @@ class Model:
             # on the deficit recorded at that preemption, because the deficit may have shrunk since.
             deficit = least(deficit, self.deficit) if is_moved else {}
         with self.rules.relaxed(self._passed(wait), deficit):
-            return self.rules.refusal(wait.contender, site.agent, amounts)
+            return self.allowance(wait, site, amounts).reason or ""
+
+    def allowance(self, wait: Wait, site: Site, amounts: Quantities) -> Allowance:
+        """Return what tasks of `wait` that need `amounts` may take, with every booking counted."""
+        work = Work(wait.contender, "pass", self.ends_s(wait), amounts)
+        return allowance(self.rules, work, site.agent)
 
     def _passed(self, wait: Wait) -> list[Booking]:
         """Return the future bookings that start after a task of `wait` would have ended."""
@@ -351,7 +358,7 @@ class Model:
         # backfill if it fits a role limit only by ignoring such a booking.
         is_backfill = bool(borrowed) and future is not None and self.ends_s(wait) <= future.start_s
         if not borrowed and self.rules.has_rules and self._passed(wait):
-            is_backfill = bool(self.rules.refusal(contender, site.agent, amounts))
+            is_backfill = self.allowance(wait, site, amounts).reason is not None
         if site.agent.windows and wait.need.max_task_s:
             is_backfill |= bool(
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)

@@ -21,8 +21,9 @@ from master.allocator.scheduler.demand import Want, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
-from master.allocator.user_caps import UserCaps
+from master.allocator.user_caps import UserCaps, describe_cap
 from mesos_py.allocation import AllocatorOptions, ClusterView, Tenant
+from mesos_py.model.messages import Message, framework_name
 from mesos_py.policy import ancestors, is_under
 from mesos_py.resources import vector
 from mesos_py.resources.gpu_surplus import kept_for_gpus
@@ -170,7 +171,7 @@ class Policy:
             lacking, why = firsts.get(wait.contender.owner, (set(), ""))
             if not self.within_caps(wait, wait.count) and not lacking:
                 lacking = self.caps.lacking(wait.contender, wait.need, wait.together)
-                why = f"{self.capped[wait]}, and {wait.need.name!r} comes first"
+                why = self.capped[wait] + f", and {wait.need.name!r} comes first"
                 firsts[wait.contender.owner] = lacking, why
             elif lacking & wait.size.keys() and wait not in self.displaced:
                 self.capped.setdefault(wait, why)
@@ -226,7 +227,7 @@ class Policy:
         """Return how many of `count` tasks the per-user caps allow. If none, record the reason."""
         most, why = self.caps.fitting(wait.contender, wait.need, count)
         if why and not most:
-            self.capped[wait] = why
+            self.capped[wait] = describe_cap(why)
         return most
 
     def could_start(self, wait: Wait) -> bool:
@@ -313,7 +314,9 @@ class Policy:
 
     def reason(self, pool: Pool, claimant: Contender, victim_role: str, cause: Cause) -> str:
         """Build the message that tells a framework why its task is being preempted."""
-        return f"for framework {claimant.name!r} ({claimant.framework_id}), {_WHY[cause]}"
+        return Message(
+            "for ", framework_name(claimant.name, claimant.framework_id), ", ", _WHY[cause]
+        )
 
 
 _DEFAULT_TERMS = Terms()

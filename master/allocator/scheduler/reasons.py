@@ -5,16 +5,16 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from master.allocator.headroom_reasons import refusal_reason
-from master.allocator.quantities import scaled
+from master.allocator.refusal_words import KEPT, in_brief
+from master.allocator.rules import Reason
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.base.human_units import format_duration
+from mesos_py.model.messages import Message, framework_name, joined, reservation_name, role_name
 from mesos_py.policy import ancestors
-from mesos_py.resources import Resources
 from mesos_py.resources.wording import amount_in_words, in_words, scalars_in_words
 
 
@@ -45,7 +45,7 @@ def describe(done: Pass, wait: Wait) -> str:
     if any(each.state is State.FREEING for each in bookings):
         return "it starts as soon as the tasks that are being stopped have exited"
     if why := done.model.policy.capped.get(wait):
-        return f"{why} (limit)"
+        return why + " (limit)"
     if not verdict.obstacle:
         agents = len({each.agent_id for each in bookings})
         where = "1 agent" if agents == 1 else f"{agents} agents"
@@ -55,7 +55,7 @@ def describe(done: Pass, wait: Wait) -> str:
         *_blocked(done, wait, verdict),
         _borrowing_advice(verdict),
     ]
-    return "; ".join(filter(None, parts))
+    return joined("; ", parts)
 
 
 def _own_reservation(done: Pass, wait: Wait) -> str:
@@ -67,7 +67,7 @@ def _own_reservation(done: Pass, wait: Wait) -> str:
     if (first := min(own, key=lambda each: each.start_s, default=None)) is None:
         return ""
     left = format_duration(max(1.0, first.start_s - now_s))
-    return f"its role's advance reservation {first.name!r} starts in {left}"
+    return "its role's " + reservation_name(first.name) + f" starts in {left}"
 
 
 def _borrowing_advice(verdict: Verdict) -> str:
@@ -84,7 +84,7 @@ def _never(done: Pass, wait: Wait) -> str:
     for role in ancestors(wait.contender.role):
         for name, limit in policy.roster.tree[role].policy.limit.items():
             if wait.together * wait.size.get(name, 0) > limit:
-                return f"role {role!r} is limited to {amount_in_words(name, limit)} (limit)"
+                return role_name(role) + f" is limited to {amount_in_words(name, limit)} (limit)"
     # A pass also skips the work of a framework that wants no offers at the moment.
     return policy.why_never(wait) if wait in policy.impossible else ""
 
@@ -117,11 +117,13 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         booking = verdict.ahead
     if site is not None and verdict.obstacle == "booked":
         why = windows.describe(model.in_the_way(wait, site), model.now_s)
-        yield f"{site.agent.host.hostname} has room, but {why}"
+        yield Message(site.agent.host.hostname, " has room, but ", why)
     elif site is not None and verdict.obstacle != "nothing-free":
-        size = Resources(scaled(wait.size, wait.together))
-        why = refusal_reason(model.rules, verdict.obstacle, wait.contender, site.agent, size)
-        yield f"{why} ({verdict.obstacle})"
+        # The only other obstacle on an agent that is not a `Reason` is a booking of the pass.
+        obstacle, why = verdict.obstacle, KEPT
+        if isinstance(obstacle, Reason):
+            why = in_brief(model.rules, wait.contender, obstacle)
+        yield Message(why, f" ({obstacle})")
         if verdict.ahead is not None and verdict.ahead.charged:
             yield _behind(done, wait, verdict.ahead)
     elif booking is not None and booking.wait is not wait:
@@ -196,10 +198,10 @@ def _start(done: Pass, verdict: Verdict, booking: Booking) -> str:
 
 def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
     owner = booking.owner
-    who = f"framework {owner.name!r} ({owner.framework_id})"
+    who = framework_name(owner.name, owner.framework_id)
     if owner is wait.contender:
-        who = f"the same user's {booking.wait.need.name!r}"
-    text = f"freed resources are kept for {who}"
+        who = Message(f"the same user's {booking.wait.need.name!r}")
+    text = Message("freed resources are kept for ", who)
     if booking.is_certain:
         left = format_duration(max(1.0, booking.start_s - done.model.now_s))
         text += f", which starts in at most {left}"

@@ -13,6 +13,7 @@ from master.allocator.scheduler.passes import Pass
 from master.allocator.scheduler.policy import Cause, Policy
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Outlook, Place
+from mesos_py.model.messages import framework_name
 
 
 def calendar_of(done: Pass) -> Calendar:
@@ -128,7 +129,7 @@ def offers_in_the_way(done: Pass, calendar: Calendar) -> Iterator[Notice]:
             continue
         ready = {b.owner.pair for b in calendar.on(booking.agent_id) if b.state is State.READY}
         owner = booking.owner
-        reason = f"for framework {owner.name!r} ({owner.framework_id}), which has booked them"
+        reason = "for " + framework_name(owner.name, owner.framework_id) + ", which has booked them"
         for offer in site.offers:
             key = offer.framework_id, offer.role, booking.agent_id
             is_useful = any(name in offer.resources.scalars for name in lacking) and not offer.short

@@ -353,7 +353,7 @@ class Search:
         If no particular resource is short, the task's whole size is returned.
         """
         model, wait = self._model, self._wait
-        most = model.rules.maxima(wait.contender, site.agent) if model.rules.has_rules else {}
+        most = model.allowance(wait, site, wait.size).most if model.rules.has_rules else {}
         denied = {name: milli for name, milli in wait.size.items() if milli > most.get(name, milli)}
         return denied | subtract(wait.size, model.room(wait, site, coming=True)) or wait.size
 

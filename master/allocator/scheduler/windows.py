@@ -16,6 +16,7 @@ from typing import NamedTuple
 from master.allocator.quantities import Quantities, add, subtract
 from mesos_py.allocation import AgentRow, Window
 from mesos_py.base.human_units import format_duration
+from mesos_py.model.messages import Message, reservation_name
 from mesos_py.policy import is_under
 
 
@@ -97,14 +98,14 @@ def kept_by(
 def describe(windows: Iterable[Window], now_s: float) -> str:
     """Describe the earliest reservation or maintenance, and a time limit that would avoid it."""
     first = min(windows, key=lambda each: each.start_s)
-    what = f"advance reservation {first.name!r}" if first.role else "maintenance"
+    what = reservation_name(first.name) if first.role else Message("maintenance")
     left_s = first.start_s - now_s
     if left_s >= 2:
         left = format_duration(left_s)
-        return f"{what} starts in {left}, so only a task with a shorter --time-limit can start"
+        return what + f" starts in {left}, so only a task with a shorter --time-limit can start"
     if first.end_s == math.inf:
-        return f"{what} has begun, and no end is scheduled"
-    return f"{what} lasts for another {format_duration(max(1.0, first.end_s - now_s))}"
+        return what + " has begun, and no end is scheduled"
+    return what + f" lasts for another {format_duration(max(1.0, first.end_s - now_s))}"
 
 
 class Timeline:

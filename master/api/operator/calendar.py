@@ -88,10 +88,8 @@ def status(
     now: Now,
 ) -> cal.Status:
     """Describe a reservation without naming tasks and roles that the caller may not view."""
-    found = report.status(c, reservation, agents, now, partial(_may_name, c, view))
     disclosure = Disclosure(c, view.caller, [reservation.role])
-    found.problems[:] = [disclosure.text(each) for each in found.problems]
-    return found
+    return report.status(c, reservation, agents, now, partial(_may_name, c, view), disclosure.text)
 
 
 def _may_name(c: Cluster, view: Visibility, obstacle: Obstacle) -> bool:

@@ -7,24 +7,29 @@ from collections.abc import Iterable, Mapping
 from master.api.operator.visibility import Visibility
 from master.core import explain
 from master.core.state.cluster import Cluster
-from master.core.state.disclosure import HIDDEN, Disclosure
-from master.core.state.records import Framework
+from master.core.state.disclosure import Disclosure
+from master.core.state.records import Framework, Task
 from mesos_py.allocation import Standing
 from mesos_py.base.clock import Now
 from mesos_py.model.findings import Decision
+from mesos_py.model.messages import HIDDEN
 from mesos_py.resources import Resources
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 
-def explain_framework(c: Cluster, framework: Framework, now: Now) -> op.Response.Explain.Framework:
+def explain_framework(
+    c: Cluster, framework: Framework, now: Now, caller: Caller = UNRESTRICTED
+) -> op.Response.Explain.Framework:
+    """Explain a framework, without the names that `caller` may not view."""
     live = framework.framework_id in c.frameworks
     findings = explain.findings(c, framework, now) if live else ["the framework has ended"]
+    disclosure = _about(c, framework, caller)
     entry = op.Response.Explain.Framework(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         name=framework.info.name,
-        findings=findings,
+        findings=map(disclosure.text, findings),
         offers_sent=framework.offers_sent,
         requests=framework.requests,
         standings=_messages(explain.framework_standings(c, framework)) if live else (),
@@ -37,7 +42,7 @@ def explain_framework(c: Cluster, framework: Framework, now: Now) -> op.Response
     for tally in framework.refusals.values():
         entry.refusals.add(
             code=tally.code,
-            message=tally.message,
+            message=disclosure.text(tally.message),
             count=tally.count,
             last_time=tally.last_wall_s,
             agent_id=tally.agent_id,
@@ -45,6 +50,21 @@ def explain_framework(c: Cluster, framework: Framework, now: Now) -> op.Response
     if live:
         _add_skip_counts(entry, c, framework, now)
     return entry
+
+
+def explain_task(
+    c: Cluster, framework: Framework, task: Task, now: Now, caller: Caller
+) -> op.Response.Explain.Framework:
+    """Like `explain_framework`, but with the findings about one launched task."""
+    entry = explain_framework(c, framework, now, caller)
+    findings = explain.task_findings(c, framework, task)
+    entry.findings[:] = map(_about(c, framework, caller).text, findings)
+    del entry.decisions[:]
+    return entry
+
+
+def _about(c: Cluster, framework: Framework, caller: Caller) -> Disclosure:
+    return Disclosure(c, caller, framework.roles if framework.framework_id in c.frameworks else ())
 
 
 def _add_skip_counts(
@@ -69,33 +89,31 @@ def explain_role(
     """Explain a role. Raises NotFound if it has no frameworks and no policy."""
     return op.Response.Explain.Role(
         name=role,
-        findings=explain.role_findings(c, role, now, caller),
+        findings=map(
+            Disclosure(c, caller, [role]).text, explain.role_findings(c, role, now, caller)
+        ),
         standings=_messages(explain.role_standings(c, role)),
     )
 
 
 def hide_others(response: op.Response.Explain, c: Cluster, view: Visibility) -> None:
-    """Remove the names and standings of the frameworks and roles that are not visible."""
+    """Remove the standings and bare IDs of the frameworks and roles that are not visible."""
     if view.everything:
         return
     hidden = {key for key, each in c.frameworks.items() if not view.framework(each.info)}
 
-    def mask(text: str, roles: Iterable[str]) -> str:
-        text = Disclosure(c, view.caller, roles).text(text)
-        # Also mask bare framework IDs, because a custom allocator's messages may not use the format
-        # that `Disclosure` recognizes.
+    def mask(text: str) -> str:
+        # A custom allocator's messages may have framework IDs without quotes.
         for framework_id in filter(text.__contains__, hidden):
             text = text.replace(framework_id, HIDDEN)
         return text
 
     for role in response.roles:
-        role.findings[:] = [mask(each, [role.name]) for each in role.findings]
+        role.findings[:] = [mask(each) for each in role.findings]
     for framework in response.frameworks:
-        found = c.frameworks.get(framework.framework_id.value)
-        own = found.roles if found is not None else ()
-        framework.findings[:] = [mask(each, own) for each in framework.findings]
+        framework.findings[:] = [mask(each) for each in framework.findings]
         for refusal in framework.refusals:
-            refusal.message = mask(refusal.message, own)
+            refusal.message = mask(refusal.message)
     entries: list[op.Response.Explain.Framework | op.Response.Explain.Role]
     entries = [*response.frameworks, *response.roles]
     for entry in entries:

@@ -21,7 +21,7 @@ from master.api.runtime.shell import Shell
 from master.core.calendar.report import made_short
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
-from master.core.state.disclosure import HIDDEN, Disclosure
+from master.core.state.disclosure import Disclosure
 from master.plans import checks, cluster_checks, diff, parser
 from master.plans.host_checks import named
 from master.plans.problems import NOT_FOLLOWED, Problem, raise_first
@@ -29,6 +29,7 @@ from master.plans.reports import review_of
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.model.messages import HIDDEN
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.telemetry import logs

@@ -6,10 +6,9 @@ from functools import partial
 
 from master.api.operator import lookups, past_usage
 from master.api.operator.agent_client import UsageRelay
-from master.api.operator.explain import explain_framework, explain_role, hide_others
+from master.api.operator.explain import explain_framework, explain_role, explain_task, hide_others
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
-from master.core import explain
 from master.core.offers.operation_status import resources_of
 from master.history.reader import HistoryReader
 from mesos_py.base.time_slicing import SLICE_S, sliced
@@ -68,20 +67,19 @@ class Queries:
             framework, task = lookups.find_waiting(c, framework_id, task_id, caller)
             if not (view.framework(framework.info) if task is None else view.task(framework, task)):
                 raise NotFound("task", task_id)
-            entry = explain_framework(c, framework, now)
-            if task is not None:
-                entry.findings[:] = explain.task_findings(c, framework, task)
-                del entry.decisions[:]
-            response.frameworks.append(entry)
+            if task is None:
+                response.frameworks.append(explain_framework(c, framework, now, caller))
+            else:
+                response.frameworks.append(explain_task(c, framework, task, now, caller))
         elif call.explain.role:
             caller.require(Action.VIEW_ROLES, call.explain.role)
             response.roles.append(explain_role(c, call.explain.role, now, caller))
         elif framework_id:
             framework = lookups.find_framework(c, framework_id)
-            response.frameworks.append(explain_framework(c, framework, now))
+            response.frameworks.append(explain_framework(c, framework, now, caller))
         else:
             # Each answer simulates an allocation cycle, so let other work run in between.
-            one = partial(explain_framework, c, now=now)
+            one = partial(explain_framework, c, now=now, caller=caller)
             response.frameworks.extend(
                 await sliced(one, view.frameworks(c.frameworks.values()), SLICE_S)
             )

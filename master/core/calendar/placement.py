@@ -14,6 +14,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue
+from mesos_py.model.messages import Message, joined, role_name
 from mesos_py.policy import ancestors, is_under
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
@@ -50,7 +51,7 @@ def check_hosts(c: Cluster, room: Room) -> list[Obstacle]:
             *map(_why_booked, room.others([*booked, *c.latest_calendar.on_host(host)])),
         ]
         if why := next(filter(None, reasons), ""):
-            raise Conflict(f"host {host} {why}", field="hosts", value=host)
+            raise Conflict(Message(f"host {host} ", why), field="hosts", value=host)
         found += [each for agent in agents for each in room.obstacles(agent)]
     return found
 
@@ -58,7 +59,8 @@ def check_hosts(c: Cluster, room: Room) -> list[Obstacle]:
 def _why_booked(booked: Booked) -> str:
     other = booked.reservation
     end = f"to {format_time(other.end_s)}" if other.end_s < math.inf else "without an end"
-    return f"is already booked for role {other.role!r} from {format_time(other.start_s)} {end}"
+    period = f"{format_time(other.start_s)} {end}"
+    return "is already booked for " + role_name(other.role) + f" from {period}"
 
 
 # --- Bundles -------------------------------------------------------------------------------------
@@ -124,10 +126,10 @@ def no_room(c: Cluster, room: Room, fitting: int) -> InsufficientResources:
         others = room.others(c.latest_calendar.on(agent))
         why = _why_not_chosen(room, agent) or next(map(_why_booked, others), "")
         if why or not room.bundles(agent):
-            reasons.append(f"{agent.host.hostname} {why or 'is too small'}")
-    text = f"there is room for {fitting} of {reservation.count} x {reservation.bundle}"
+            reasons.append(Message(agent.host.hostname, " ", why or "is too small"))
+    text = Message(f"there is room for {fitting} of {reservation.count} x {reservation.bundle}")
     text += f" on agents with {reservation.where}" if reservation.where else ""
-    text += f": {_some(reasons, 'more agents have no room either')}" if reasons else ""
+    text += ": " + _some(reasons, "more agents have no room either") if reasons else ""
     return InsufficientResources(text, field="count", value=reservation.count)
 
 
@@ -158,7 +160,7 @@ def check_limits(c: Cluster, room: Room) -> None:
         for name in sorted(limit.keys() & size(new).keys()):
             if most[name] > limit[name]:
                 text = f"{milli_text(most[name])} {name} would be booked at one time"
-                text += f", and the limit of role {role!r} is {milli_text(limit[name])}"
+                text += ", and the limit of " + role_name(role) + f" is {milli_text(limit[name])}"
                 raise Conflict(text, field="role", value=new.role)
 
 
@@ -175,11 +177,11 @@ def in_the_way(obstacles: Sequence[Obstacle], may_name: Callable[[Obstacle], boo
         if may_name(each)
     ]
     tasks = "1 task" if len(obstacles) == 1 else f"{len(obstacles)} tasks"
-    detail = f": {_some(named, 'more')}" if named else ""
-    text = f"{tasks} of other roles would be in the way at the start{detail}"
-    return Conflict(f"{text} (can be forced, which allows preempting them)", field="start")
+    detail = ": " + _some(named, "more") if named else ""
+    text = f"{tasks} of other roles would be in the way at the start" + detail
+    return Conflict(Message(text, " (can be forced, which allows preempting them)"), field="start")
 
 
-def _some(texts: Sequence[str], rest: str) -> str:
+def _some(texts: Sequence[str], rest: str) -> Message:
     more = [f"{len(texts) - _MAX_NAMED} {rest}"] if len(texts) > _MAX_NAMED else []
-    return "; ".join([*texts[:_MAX_NAMED], *more])
+    return joined("; ", [*texts[:_MAX_NAMED], *more])

@@ -15,6 +15,7 @@ from master.core.state.calendar import Reservation
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import Message
 from mesos_py.v1 import calendar_pb2 as cal
 
 MAX_LISTED: Final = 20
@@ -37,14 +38,18 @@ def status(
     agents: Mapping[str, Sequence[Agent]],
     now: Now,
     may_name: Callable[[Obstacle], bool] = lambda _: True,
+    render: Callable[[str], str] = str,
 ) -> cal.Status:
-    """Describe one reservation. `agents` is the result of `room.agents_by_name`."""
+    """Describe one reservation. `agents` is the result of `room.agents_by_name`.
+
+    `render` hides the names in a problem that the reader may not view.
+    """
     found = cal.Status(reservation=reservation.message, active=reservation.start_s <= now.wall_s)
     room, obstacles = Room(c, c.calendar, reservation, now), list[Obstacle]()
     for part in _parts(c, room, agents):
         found.missing += part.missing
         if part.missing and len(found.problems) < MAX_LISTED:
-            found.problems.append(f"{part.hostname} {part.why}")
+            found.problems.append(render(Message(part.hostname, " ", part.why)))
         for agent in part.agents if part.usable else ():
             obstacles += room.obstacles(agent, part.usable)
     found.obstacle_count = len(obstacles)
@@ -90,7 +95,7 @@ def made_short(c: Cluster, plan: Plan, now: Now) -> Iterator[str]:
             more = f", and {len(lost) - 1} more hosts are lost too" if lost[1:] else ""
             yield (
                 f"advance reservation {each.name!r} would be short by {missing} of {each.count}: "
-                f"{lost[0].hostname} {lost[0].why}{more}"
+                f"{lost[0].hostname} {lost[0].why!s}{more}"
             )
 
 

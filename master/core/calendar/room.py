@@ -19,6 +19,7 @@ from master.core.state.windows import maintenance_times
 from mesos_py.allocation import AgentRow
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_names
+from mesos_py.model.messages import role_name
 from mesos_py.model.task_units import is_preemptible
 from mesos_py.policy import is_under
 from mesos_py.v1 import types_pb2 as pb
@@ -136,14 +137,14 @@ class Room:
     def _why_owned(self, agent: AgentRow) -> str:
         role = self.reservation.role
         if (owners := self._dedicated.owners(agent)) and not may_use(role, owners):
-            return f"is dedicated to role {min(owners)!r}"
+            return "is dedicated to " + role_name(min(owners))
         if self._planned is None:
             return ""
         plan, host_owners = self._planned
         if not (owner := host_owners.of(agent)):
             return ""
         is_own = is_under(plan.leaf_of(role), owner)
-        return "" if is_own else f"belongs to role {owner!r} under the plan"
+        return "" if is_own else "belongs to " + role_name(owner) + " under the plan"
 
     def bundles(self, agent: Agent, held: Iterable[Obstacle] = ()) -> int:
         """Count the bundles that fit on an agent, after other reservations and the `held` tasks."""

@@ -8,6 +8,7 @@ from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import Message, role_name
 from mesos_py.security.caller import Caller, Policy
 from mesos_py.v1 import scheduler_pb2 as sched
 
@@ -37,6 +38,10 @@ def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
 def findings(framework: Framework) -> list[str]:
     """Describe the roles that the framework may no longer use, for EXPLAIN."""
     return [
-        f"its principal may no longer use role {role!r}, so it is offered nothing in that role"
+        Message(
+            "its principal may no longer use ",
+            role_name(role),
+            ", so it is offered nothing in that role",
+        )
         for role in sorted(framework.withdrawn_roles)
     ]

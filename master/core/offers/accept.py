@@ -9,16 +9,11 @@ from master.allocator import user_caps
 from master.core.offers import offer_lifecycle, offer_metrics, operation_status, resource_operations
 from master.core.offers.launch_plan import LaunchPlan, Reason, launch
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework, Offer, Task
 from master.core.tasks import master_updates
 from mesos_py.base.clock import Now
-from mesos_py.errors import (
-    Forbidden,
-    InvalidValue,
-    MesosPyError,
-    shortened,
-    shown,
-)
+from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, shortened, shown
 from mesos_py.model.task_states import TASK_DROPPED, TASK_ERROR
 from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
@@ -164,7 +159,7 @@ def usable_offers(c: Cluster, framework: Framework, call: sched.Call.Accept) -> 
     for offer_id in ids:
         offer = c.offers.get(offer_id)
         if offer is None:
-            why = c.ended_offers.get(offer_id, "unknown")
+            why = Disclosure.to(c, framework).text(c.ended_offers.get(offer_id, "unknown"))
             raise InvalidValue("offer_ids", offer_id, f"offer gone: {why}")
         if offer.framework_id != framework.framework_id:
             raise InvalidValue("offer_ids", offer_id, "is another framework's offer")

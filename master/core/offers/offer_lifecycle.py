@@ -16,6 +16,7 @@ from master.core.state.revocations import AccountKey
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.model.messages import untyped
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -190,7 +191,7 @@ def rescind(c: Cluster, offer: Offer, why: str, now: Now) -> None:
     withdraw(c, offer, why, now)
     c.counters["offers_rescinded"] += 1
     framework = c.frameworks[offer.framework_id]
-    c.tally(framework, "rescinded", f"offer rescinded: {why}", now, offer.agent_id)
+    c.tally(framework, "rescinded", "offer rescinded: " + untyped(why), now, offer.agent_id)
     c.to_framework(
         framework,
         sched.Event(

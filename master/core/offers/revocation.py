@@ -27,6 +27,7 @@ from master.core.tasks.kills import revocation_policy, send_kill
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.messages import Message, untyped
 from mesos_py.resources.wording import scalars_in_words
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -100,7 +101,7 @@ def begin(
         agent = c.agents[plan.agent_id]
         offers = [c.offers[offer_id] for offer_id in agent.offers & framework.offers]
         ids = [offer.offer_id for offer in offers if offer.role == plan.role]
-        offer_lifecycle.drop_all(c, ids, f"revoked: {plan.reason}", now, notify=True)
+        offer_lifecycle.drop_all(c, ids, "revoked: " + untyped(plan.reason), now, notify=True)
     _advance(c, key, now)
     return revocation
 
@@ -319,7 +320,7 @@ def agent_lost(c: Cluster, agent_id: str, now: Now) -> None:
 
 def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     """Describe the framework's ongoing revocations, for EXPLAIN."""
-    found = []
+    found: list[str] = []
     for revocation in c.revocations.of_framework(framework.framework_id):
         plan = revocation.plan
         agent = c.agents.get(plan.agent_id)
@@ -329,11 +330,11 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         if len(plan.task_ids) > _MAX_TASKS_SHOWN:
             tasks += f" and {len(plan.task_ids) - _MAX_TASKS_SHOWN} more"
         if revocation.overdue:
-            text = f"{what} on {where} are being revoked: {plan.reason}"
+            text = f"{what} on {where} are being revoked"
         else:
             left_s = max(0.0, revocation.deadline_s - now.monotonic_s)
             response = f" (it has {revocation.answer})" if revocation.answer else ""
             text = f"tasks {tasks} on {where} will be preempted in {left_s:.1f} s, unless it frees"
-            text += f" {what} there{response}: {plan.reason}"
-        found.append(text)
+            text += f" {what} there{response}"
+        found.append(Message(text, ": ", untyped(plan.reason)))
     return found

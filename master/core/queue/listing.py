@@ -17,11 +17,12 @@ from master.core import explain
 from master.core.queue.work import Work
 from master.core.state.calendar import times
 from master.core.state.cluster import Cluster
-from master.core.state.disclosure import HIDDEN, Disclosure, without_quoted
+from master.core.state.disclosure import Disclosure, without_quoted
 from master.core.state.records import Agent, Framework, Task
 from master.core.state.windows import maintenance_times
 from mesos_py.allocation import Queued, Tenant
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import HIDDEN
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.time_limits import grace_after_limit_s
 from mesos_py.resources.vector import MILLI

@@ -13,6 +13,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
 from mesos_py.allocation import Need, Queued
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import untyped
 from mesos_py.model.queued_jobs import QueuedJob
 from mesos_py.model.task_states import is_terminal
 from mesos_py.security.authorization.launches import effective_user
@@ -148,5 +149,5 @@ def _of_job(c: Cluster, job: QueuedJob) -> Work:
     user = (job.owner if c.options.authenticate_jobs else "") or job.user
     work = Work(state, user, job.user, job.name, job.framework_id, job, job.is_service)
     work.waiting, work.size, work.limit_s = job.waiting, job.size, job.limit_s
-    work.reason, work.detail = reason, job.reason
+    work.reason, work.detail = reason, untyped(job.reason, job.framework_id)
     return work

@@ -19,6 +19,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.allocation import AgentRow, Need, Window
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import Message, joined, role_name
 from mesos_py.model.queued_jobs import NO_AGENT
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of
@@ -53,9 +54,9 @@ def uncovered(c: Cluster, framework: Framework) -> list[Need]:
 def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
     """Explain why the tasks of `need` do not fit on the cluster, or return [] if they fit."""
     wanted = need.resources
-    what = f"{need.name!r} needs" if need.name else "it needs"
+    what = Message(f"{need.name!r} needs" if need.name else "it needs")
     if tuple(NO_AGENT.items()) == need.where.attributes:
-        return [f"{what} an agent, and none of the agents matches; `mesos-py job status` says why"]
+        return [what + " an agent, and none of the agents matches; `mesos-py job status` says why"]
     agents = [
         AgentRow(
             agent.agent_id,
@@ -69,7 +70,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
         if agent.connected
     ]
     if not agents:
-        return [f"{what} {in_words(wanted)}, and no agent is connected"]
+        return [what + f" {in_words(wanted)}, and no agent is connected"]
     contender = Contender(framework.framework_id, need.role)
     contender.update(c.framework_row(framework), ())
     reservations = Reservations(c.policies)
@@ -82,7 +83,7 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
         away = len(c.agents) - len(agents) + len(c.expected)
         note = f" ({away} more not connected)" if away else ""
         return [
-            f"{what} an agent with {rule}, and none of the {_agents(len(agents))} matches{note}"
+            what + f" an agent with {rule}, and none of the {_agents(len(agents))} matches{note}"
         ]
     totals = {agent.agent_id: usable_by(contender, agent.total) for agent in matching}
     large = [agent for agent in matching if totals[agent.agent_id].contains(wanted)]
@@ -90,19 +91,19 @@ def unmet(c: Cluster, framework: Framework, need: Need, now: Now) -> list[str]:
         reserved = any(agent.total.plain.contains(wanted) for agent in matching)
         note = "; more is reserved for other roles (reserved)" if reserved else ""
         note += _withheld(c, matching, wanted)
-        return [f"{what} {_too_large(wanted, list(totals.values()))}{note}"]
+        return [what + f" {_too_large(wanted, list(totals.values()))}{note}"]
     allowed = [agent for agent in large if agent.active and not codes[agent.agent_id]]
     closed = _closed([a for a in large if not a.active or codes[a.agent_id]], codes, reservations)
     if not allowed or _awaits_inactive_agents(contender, need, large, codes):
         which = "the agents that could run it are closed to it"
-        return [f"{what} {in_words(wanted)}, and {which}: {closed}"]
-    note = f"; closed to it: {closed}" if closed else ""
+        return [what + f" {in_words(wanted)}, and {which}: " + closed]
+    note = "; closed to it: " + closed if closed else ""
     note += _withheld(c, matching, wanted)
     if (room := _room(need, allowed, totals)) < _together(need):
-        return [f"{what} {_gang(need)}, and the agents that it can use fit only {room}{note}"]
+        return [what + f" {_gang(need)}, and the agents that it can use fit only {room}" + note]
     free = {a.agent_id: usable_by(contender, _free_for(c, framework, a.agent_id)) for a in allowed}
     why = _why_no_room(need, allowed, free, contender.uses_gpu_surplus, now)
-    return [f"{what} {why}{note}"] if why else []
+    return [Message(what, " ", why, note)] if why else []
 
 
 def _awaits_inactive_agents(
@@ -151,7 +152,7 @@ def _why_no_room(
     if _room(need, agents, left) >= count:
         return ""
     windows = [each for name in free if left[name] != free[name] for each in reached[name]]
-    return f"{wanted}, and there is room, but {describe(windows, now.monotonic_s)}"
+    return Message(wanted, ", and there is room, but ", describe(windows, now.monotonic_s))
 
 
 def _together(need: Need) -> int:
@@ -206,13 +207,14 @@ def _closed(agents: Sequence[AgentRow], codes: dict[str, str], reservations: Res
     reasons: Counter[str] = Counter()
     for agent in agents:
         if codes[agent.agent_id] == "reserved":
-            reasons[f"dedicated to role {min(reservations.owners(agent))!r} (reserved)"] += 1
+            owner = role_name(min(reservations.owners(agent)))
+            reasons["dedicated to " + owner + " (reserved)"] += 1
         elif codes[agent.agent_id] == "gpu-only":
             closed = "with GPUs, which only GPU-capable frameworks may use"
             reasons[f"{closed} unless the master has --no-filter-gpu-resources (gpu-only)"] += 1
         else:
             reasons[f"because {agent.why_inactive} (inactive)"] += 1
-    return ", ".join(f"{_agents(count)} {why}" for why, count in reasons.most_common(3))
+    return joined(", ", (f"{_agents(count)} " + why for why, count in reasons.most_common(3)))
 
 
 def _agents(count: int) -> str:

@@ -22,6 +22,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.constraints import where_of
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
+from mesos_py.model.messages import Message, role_name, untyped
 from mesos_py.model.task_units import check_priority
 from mesos_py.model.time_limits import limits_in
 from mesos_py.policy import ancestors
@@ -173,16 +174,20 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
     used: dict[str, dict[str, int]] = {}
     if not (is_allowed := _may_run_tasks(framework)) and state.declared:
         user = effective_user(framework.info.user)
-        state.reductions.append(f"all needs dropped: the framework may not run tasks as {user!r}")
+        state.reductions.append(
+            Message(f"all needs dropped: the framework may not run tasks as {user!r}")
+        )
     for item in state.declared if is_allowed else ():
-        what = f"need {item.name!r}" if item.name else "a need"
+        what = Message(f"need {item.name!r}" if item.name else "a need")
         role = item.role or next(iter(framework.roles), "")
         if role not in framework.roles or role in framework.withdrawn_roles:
-            state.reductions.append(f"{what}: the framework no longer has the role {role!r}")
+            state.reductions.append(what + ": the framework no longer has the " + role_name(role))
             continue
         times = None if item.service else limits_in(c.policies, role)
         if times and not times.allows(item.max_task_duration.nanoseconds / 1e9):
-            state.reductions.append(f"{what}: dropped, its time limit is above {times.maximum}")
+            state.reductions.append(
+                what + ": dropped, its time limit is above " + untyped(times.maximum)
+            )
             continue
         resources = Resources.from_proto("requests.resources", item.resources)
         requested = item.count if item.HasField("count") else 1
@@ -195,7 +200,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
             left = f"reduced from {requested} to {count}" if count else "dropped"
             maximum = f"{milli_text(limit[short])} {short}"
             state.reductions.append(
-                f"{what}: {left}, role {limiting!r} allows needs of {maximum} at most"
+                what + f": {left}, " + role_name(limiting) + f" allows needs of {maximum} at most"
             )
         if not count:
             continue
@@ -276,7 +281,7 @@ def send_updates(c: Cluster) -> None:
                 f"{len(framework.needs.reductions) - _MAX_REPORTED} more needs were reduced"
             )
         if why is not None:
-            messages.append(f"not admitted: {why}")
+            messages.append("not admitted: " + why)
         event = sched.Event(type=sched.Event.NEEDS)
         event.needs.accepted.extend(framework.needs.accepted)
         event.needs.admitted = why is None
@@ -286,4 +291,4 @@ def send_updates(c: Cluster) -> None:
 
 def findings(c: Cluster, framework: Framework) -> list[str]:
     """Describe the needs that limits have reduced, for EXPLAIN."""
-    return [f"need limit applied: {cut}" for cut in framework.needs.reductions[:_MAX_REPORTED]]
+    return ["need limit applied: " + cut for cut in framework.needs.reductions[:_MAX_REPORTED]]

@@ -24,6 +24,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_role
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, shown
+from mesos_py.model.messages import role_name
 from mesos_py.policy import (
     DEFAULT_POLICY,
     RolePolicy,
@@ -313,7 +314,9 @@ def _rescind_reserved(c: Cluster, before: Mapping[str, RolePolicy], now: Now) ->
         names = (offer.agent_id, *agent_names(c.agents[offer.agent_id].info.hostname))
         for role in (role for name in names for role in owners.get(name, ())):
             if not is_under(offer.role, role):
-                offer_lifecycle.rescind(c, offer, f"the agent is reserved for role {role!r}", now)
+                offer_lifecycle.rescind(
+                    c, offer, "the agent is reserved for " + role_name(role), now
+                )
                 break
 
 
@@ -380,7 +383,7 @@ def _rescind_until_behind(c: Cluster, pairs: list[tuple[str, str]], now: Now) ->
         shares = c.allocator.shares(c.ledger)
         pairs = [(a, b) for a, b in pairs if offers.get(a) and shares[a] > shares[b]]
         for loser, winner in pairs:
-            why = f"role {winner!r} now outranks role {loser!r} by weight"
+            why = role_name(winner) + " now outranks " + role_name(loser) + " by weight"
             for offer in reversed(offers[loser][-count:]):
                 if offer.offer_id in c.offers:
                     offer_lifecycle.rescind(c, offer, why, now)

@@ -50,6 +50,7 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import IdSource
 from mesos_py.base.timers import Timers
 from mesos_py.errors import MesosPyError, shortened
+from mesos_py.model.messages import Message, untyped
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -324,14 +325,23 @@ class Cluster:
     def tally(
         self, framework: Framework, code: str, message: str, now: Now, agent_id: str = ""
     ) -> None:
-        """Record a refusal in the framework's statistics for EXPLAIN."""
+        """Record a refusal in the framework's statistics for EXPLAIN.
+
+        A `message` that names other tenants must be a `Message`. A plain string counts as known to
+        the framework.
+        """
         key = (code, agent_id)
         entry = framework.refusals.get(key)
         if entry is None:
             if len(framework.refusals) >= MAX_TALLIES:
                 framework.refusals.pop(next(iter(framework.refusals)))
             entry = framework.refusals[key] = Tally(code, message, agent_id=agent_id)
-        entry.message = shortened(message)
+        if not isinstance(message, Message):
+            message = untyped(shortened(message), framework.framework_id)
+        elif shortened(message) != message:
+            # A name that is cut short could no longer be recognized.
+            message = shortened(message.without_names())
+        entry.message = message
         entry.count += 1
         entry.last_wall_s = now.wall_s
 

@@ -1,8 +1,11 @@
 """Hide the names of other tenants' frameworks and roles in explanations and reasons.
 
 The allocator writes its messages without knowing their reader, so they are masked on the way out.
-A message must therefore name a framework as `framework 'NAME' (ID)`, a role as `role 'NAME'` and
-an advance reservation as `advance reservation 'NAME'`.
+A `Message` carries its names as typed parts, and each part is shown or hidden.
+
+A plain string, such as a plug-in allocator's, says nothing about what it names. Anything that it
+quotes is therefore hidden, unless it is known to be a visible role or framework. This may hide a
+harmless word, which is better than showing a name.
 
 A name is kept only if it is known to be visible, so masking does not reveal which names exist.
 """
@@ -15,6 +18,7 @@ from typing import Final
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
+from mesos_py.model.messages import HIDDEN, Kind, Name, untyped
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.security.authorization.actions import Action
@@ -22,17 +26,9 @@ from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import Caller, Policy
 
-HIDDEN: Final = "(hidden)"
-
 _QUOTED: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
-_NAMES: Final = re.compile(
-    rf"(?<=framework ){_QUOTED} \((?P<framework>[^)]*)\)"
-    rf"|(?<=role )(?P<role>{_QUOTED})"
-    rf"|(?<=advance reservation )(?P<reservation>{_QUOTED})"
-    # These patterns match consumer names in the plan allocator's messages. A consumer is a role.
-    r"|(?P<consumer>(?<=, and )\S+(?= lends at most | has not\b)"
-    r"|(?<=the plan puts consumer )\S+)"
-)
+# A quoted name. A framework's name is followed by its ID in parentheses.
+_QUOTED_NAME: Final = re.compile(rf"(?<!\w)(?P<name>{_QUOTED})(?!\w)(?: \((?P<id>[^)]*)\))?")
 _NOBODY: Final = Caller(Policy(Authorizer(permissive=False)))
 
 
@@ -93,16 +89,33 @@ class Disclosure:
 
     def text(self, message: str) -> str:
         """Return a message with the hidden names replaced."""
-        return message if self.everything else _NAMES.sub(self._replacement, message)
+        return str(message) if self.everything else untyped(message).render(self._shown)
 
-    def _replacement(self, match: re.Match[str]) -> str:
-        if match["role"] is not None:
-            is_visible = self.role(match["role"][1:-1])
-        elif match["reservation"] is not None:
-            found = self._c.calendar.by_name.get(match["reservation"][1:-1])
-            is_visible = found is not None and self.role(found.role)
-        elif match["consumer"] is not None:
-            is_visible = self.role(match["consumer"].removesuffix("/."))
+    def _shown(self, name: Name) -> str:
+        match name.kind:
+            case Kind.FRAMEWORK:
+                is_visible = self.framework(name.key)
+            case Kind.ROLE:
+                is_visible = self.role(name.key)
+            case Kind.RESERVATION:
+                found = self._c.calendar.by_name.get(name.key)
+                is_visible = found is not None and self.role(found.role)
+            case Kind.UNTYPED:
+                if not self._speaks_for(name.key):
+                    return _QUOTED_NAME.sub(self._shown_quote, name.text)
+                is_visible = True
+        return name.text if is_visible else HIDDEN
+
+    def _speaks_for(self, framework_id: str) -> bool:
+        """Return whether the caller is the principal of a framework, and so knows what it knows."""
+        found, principal = self._c.frameworks.get(framework_id), self._caller.principal
+        return found is not None and principal is not None and found.caller.principal == principal
+
+    def _shown_quote(self, match: re.Match[str]) -> str:
+        name = match["name"][1:-1]
+        if match["id"] is not None:
+            is_visible = self.framework(match["id"])
         else:
-            is_visible = self.framework(match["framework"])
+            reservation = self._c.calendar.by_name.get(name)
+            is_visible = self.role(name) and (reservation is None or self.role(reservation.role))
         return match[0] if is_visible else HIDDEN

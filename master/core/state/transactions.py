@@ -6,15 +6,20 @@ import math
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from master.core.state.ledger import Holder
 from master.core.state.revocations import MAX_RECENT, ActiveRevocation
 from mesos_py.allocation import Outlook
+from mesos_py.model.messages import Message
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1 import types_pb2 as pb
+
+# The messages of a result's rejections that name tenants, by position. A `CommitResult` can hold
+# only plain strings, so it has these messages without their names until it is sent.
+NamedReasons: TypeAlias = dict[int, Message]
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +136,7 @@ class PendingCommit:
     precedence: int
     digest: bytes
     result: cell.CommitResult
+    named: NamedReasons
     deadline_s: float
     agent_ids: list[str]
     earmarks: dict[str, Earmark] = field(default_factory=dict)
@@ -143,8 +149,10 @@ class PendingCommit:
 class History:
     """One framework's transactions in this leader term."""
 
-    # Transaction ID -> (digest of the commit, serialized result), oldest first.
-    results: OrderedDict[str, tuple[bytes, bytes]] = field(default_factory=OrderedDict)
+    # Transaction ID -> (digest of the commit, serialized result, its named reasons), oldest first.
+    results: OrderedDict[str, tuple[bytes, bytes, NamedReasons]] = field(
+        default_factory=OrderedDict
+    )
     result_bytes: int = 0
     pending: dict[str, PendingCommit] = field(default_factory=dict)
     pending_tasks: dict[str, Earmark] = field(default_factory=dict)

@@ -19,6 +19,7 @@ from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import Forbidden, InvalidValue, shortened
+from mesos_py.model.messages import framework_name
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources.vector import total
 from mesos_py.security.authorization.actions import Action
@@ -69,16 +70,20 @@ def _answer_duplicate(
     c: Cluster, framework: Framework, history: History, call: Commit, digest: bytes
 ) -> bool:
     if (pending := history.pending.get(call.transaction_id)) is not None:
-        known_digest, data = pending.digest, pending.result.SerializeToString()
+        known_digest, data, named = (
+            pending.digest,
+            pending.result.SerializeToString(),
+            pending.named,
+        )
     elif (known := history.results.get(call.transaction_id)) is not None:
-        known_digest, data = known
+        known_digest, data, named = known
     else:
         return False
     if known_digest != digest:
         raise InvalidValue("transaction_id", call.transaction_id, "was used for a different commit")
     result = CommitResult.FromString(data)
     result.duplicate = True
-    results.send(c, framework, result, ())
+    results.send(c, framework, result, named, ())
     return True
 
 
@@ -160,7 +165,7 @@ def _refuse(
     result = CommitResult(
         transaction_id=call.transaction_id, reason=why.reason, message=why.message
     )
-    results.finish(c, framework, result, digest, (), now)
+    results.finish(c, framework, result, {}, digest, (), now)
 
 
 def _refuse_invalid(
@@ -175,7 +180,7 @@ def _refuse_invalid(
     )
     c.drop("call-commit", framework=framework.framework_id, why=result.message)
     c.tally(framework, error.code, f"COMMIT: {result.message}", now)
-    results.finish(c, framework, result, None, (), now)
+    results.finish(c, framework, result, {}, None, (), now)
 
 
 def _apply(
@@ -194,7 +199,7 @@ def _apply(
     if why is not None:
         for claims in accepted:
             for task_id in claims.plan.tasks:
-                results.reject(result, task_id, claims.plan.agent.agent_id, why)
+                results.reject(result, planner.named, task_id, claims.plan.agent.agent_id, why)
         accepted = []
     if accepted and limits.max_jobs:
         task_ids = history.jobs[call.job or call.transaction_id]
@@ -210,6 +215,7 @@ def _apply(
             precedence=call.precedence,
             digest=digest,
             result=result,
+            named=planner.named,
             deadline_s=now.monotonic_s + timeout_s,
             agent_ids=list(planner.agents),
         )
@@ -220,7 +226,7 @@ def _apply(
         taken = earmarks.launch_claims(c, claims.plan, now)
         planner.gate.claimed(claims.plan.agent.agent_id, taken)
         result.launched += len(claims.tasks)
-    results.finish(c, framework, result, digest, planner.agents, now)
+    results.finish(c, framework, result, planner.named, digest, planner.agents, now)
 
 
 def _earmark(c: Cluster, pending: PendingCommit, claims: AgentClaims, now: Now) -> Earmark:
@@ -232,8 +238,8 @@ def _earmark(c: Cluster, pending: PendingCommit, claims: AgentClaims, now: Now) 
     earmark.operations = {e.task.task_id: e.operations for e in claims.tasks if e.operations}
     if not claims.victims:
         return earmark
-    name = f"{claims.plan.framework.info.name!r} ({claims.plan.framework.framework_id})"
-    reason = f"framework {name} claimed the resources with precedence {pending.precedence}"
+    name = framework_name(claims.plan.framework.info.name, claims.plan.framework.framework_id)
+    reason = name + f" claimed the resources with precedence {pending.precedence}"
     # An offer that ended later would count as a victim's release.
     offer_lifecycle.drop_all(c, agent.offers, reason, now, notify=True)
     for (framework_id, role), victims in _by_owner(claims.victims).items():

@@ -24,6 +24,7 @@ from master.core.transactions.results import Why
 from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.errors import InsufficientResources, MesosPyError, shortened
+from mesos_py.model.messages import role_name
 from mesos_py.model.task_states import TASK_KILLED
 from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
@@ -121,7 +122,9 @@ def begin(c: Cluster, pending: PendingCommit, earmarks: Iterable[Earmark], now: 
     pending.result.outcome = CommitResult.PENDING
     advance_touched(c, now)
     if pending.earmarks:
-        results.send(c, c.frameworks[pending.framework_id], pending.result, pending.agent_ids)
+        results.send(
+            c, c.frameworks[pending.framework_id], pending.result, pending.named, pending.agent_ids
+        )
 
 
 def advance_touched(c: Cluster, now: Now) -> None:
@@ -232,7 +235,9 @@ def _collect(c: Cluster, earmark: Earmark, now: Now) -> Why | None:
         return None
     gate = c.allocator.claim_gate(pending.framework_id, pending.role, c.ledger, now.monotonic_s)
     if gate is None:
-        return Why(Rejection.NOT_ALLOWED, f"the framework is no longer in role {pending.role!r}")
+        return Why(
+            Rejection.NOT_ALLOWED, "the framework is no longer in " + role_name(pending.role)
+        )
     held = _held(c, earmark)
     describe_tasks(gate, [info for info, _ in earmark.tasks.values()], earmark.starts_executor)
     # Ask for the whole, because a role at its CPU limit is not granted more memory.
@@ -279,7 +284,7 @@ def _fail(c: Cluster, earmark: Earmark, why: Why, now: Now) -> None:
     for each in list(pending.earmarks.values()) if pending.gang else [earmark]:
         for task_id in each.tasks:
             cause = why if each is earmark else results.GANG
-            results.reject(pending.result, task_id, each.agent_id, cause)
+            results.reject(pending.result, pending.named, task_id, each.agent_id, cause)
         _remove(c, each, now)
     _report(c, pending, now)
 
@@ -335,7 +340,9 @@ def _report(c: Cluster, pending: PendingCommit, now: Now) -> None:
         return
     del c.transactions.histories[pending.framework_id].pending[pending.result.transaction_id]
     framework = c.frameworks[pending.framework_id]
-    results.finish(c, framework, pending.result, pending.digest, pending.agent_ids, now)
+    results.finish(
+        c, framework, pending.result, pending.named, pending.digest, pending.agent_ids, now
+    )
 
 
 def withdraw(c: Cluster, framework: Framework, task_id: str, now: Now) -> bool:
@@ -349,7 +356,7 @@ def withdraw(c: Cluster, framework: Framework, task_id: str, now: Now) -> bool:
         task_id, earmark.agent_id, TASK_KILLED, reason, why.message, now
     )
     master_updates.send(c, framework, status)
-    results.reject(earmark.commit.result, task_id, earmark.agent_id, why)
+    results.reject(earmark.commit.result, earmark.commit.named, task_id, earmark.agent_id, why)
     del earmark.tasks[task_id]
     earmark.commit.result.pending -= 1
     del c.transactions.histories[framework.framework_id].pending_tasks[task_id]

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from master.core.offers.launch_plan import LaunchPlan, ValidTask
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
+from master.core.state.transactions import NamedReasons
 from master.core.transactions import earmarks, results, volumes
 from master.core.transactions.results import Why
 from master.core.validation.task_checks import check_task
@@ -61,6 +62,7 @@ class Planner:
         self._allowance = self._find_allowance() if c.options.transactions.max_held else {}
         self.agents: dict[str, AgentClaims] = {}
         self.result = CommitResult(transaction_id=call.transaction_id)
+        self.named: NamedReasons = {}
 
     def run(self) -> None:
         """Decide all claims. Raises InvalidValue, naming the claim, if any is malformed."""
@@ -96,7 +98,7 @@ class Planner:
                 valid.needed = volumes.needed_before(claims.plan, valid, valid.operations)
             why = claims.blocked or self._check_version(claim) or self._take(claims, valid)
         if why is not None:
-            results.reject(self.result, task_id, agent_id, why)
+            results.reject(self.result, self.named, task_id, agent_id, why)
 
     def _open(self, agent_id: str) -> AgentClaims | None:
         c = self._c

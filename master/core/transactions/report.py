@@ -7,6 +7,7 @@ from typing import Final
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.base.clock import Now
+from mesos_py.model.messages import Message
 
 _MAX_SHOWN: Final = 5
 
@@ -16,17 +17,17 @@ def blockers(c: Cluster, framework: Framework, now: Now) -> list[str]:
     history = c.transactions.histories.get(framework.framework_id)
     if history is None:
         return []
-    found = []
+    found: list[str] = []
     for pending in list(history.pending.values())[:_MAX_SHOWN]:
         preempts = any(earmark.revocations for earmark in pending.earmarks.values())
         what = "preempted tasks to exit" if preempts else "offers to be answered"
         left_s = max(0.0, pending.deadline_s - now.monotonic_s)
-        found.append(
-            f"transaction {pending.result.transaction_id!r} waits up to {left_s:.0f} s for {what} "
-            f"(pending claims: {pending.result.pending})"
+        text = (
+            f"transaction {pending.result.transaction_id!r} waits up to {left_s:.0f} s for {what}"
         )
+        found.append(Message(text, f" (pending claims: {pending.result.pending})"))
     if history.last_rejection:
-        found.append(f"its last transaction had a rejection: {history.last_rejection}")
+        found.append("its last transaction had a rejection: " + history.last_rejection)
     return found
 
 

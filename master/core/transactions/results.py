@@ -8,11 +8,12 @@ from typing import Final, NamedTuple
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework
-from master.core.state.transactions import History, Rejected
+from master.core.state.transactions import History, NamedReasons, Rejected
 from master.core.transactions import watch
 from mesos_py.allocation import Skip
 from mesos_py.base.clock import Now
 from mesos_py.cell.transaction import CONFLICTS
+from mesos_py.model.messages import Message, untyped
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 
@@ -44,7 +45,7 @@ GANG: Final = Why(Rejection.GANG, "another claim of the gang was rejected")
 
 def why_skipped(skip: Skip) -> Why:
     """Convert the allocator's reason for withholding resources."""
-    return Why(_SKIP_REASONS.get(skip.code, Rejection.NOT_ALLOWED), skip.message)
+    return Why(_SKIP_REASONS.get(skip.code, Rejection.NOT_ALLOWED), untyped(skip.message))
 
 
 def why_unusable(c: Cluster, agent_id: str) -> Why | None:
@@ -55,19 +56,29 @@ def why_unusable(c: Cluster, agent_id: str) -> Why | None:
     return Why(Rejection.AGENT_INACTIVE, inactive) if inactive else None
 
 
-def reject(result: CommitResult, task_id: str, agent_id: str, why: Why) -> None:
-    """Add a rejected claim to a result."""
-    result.rejections.add(
-        task_id=task_id, agent_id=agent_id, reason=why.reason, message=why.message
-    )
+def reject(
+    result: CommitResult, named: NamedReasons, task_id: str, agent_id: str, why: Why
+) -> None:
+    """Add a rejected claim to a result. A plain `why.message` may not name another tenant."""
+    text = why.message
+    if isinstance(text, Message) and (text := text.without_names()) != why.message:
+        named[len(result.rejections)] = Message(why.message)
+    result.rejections.add(task_id=task_id, agent_id=agent_id, reason=why.reason, message=text)
 
 
-def send(c: Cluster, framework: Framework, result: CommitResult, agent_ids: Iterable[str]) -> None:
+def send(
+    c: Cluster,
+    framework: Framework,
+    result: CommitResult,
+    named: NamedReasons,
+    agent_ids: Iterable[str],
+) -> None:
     """Send a result together with the current state of the given agents."""
     event = sched.Event(type=sched.Event.COMMIT_RESULT, commit_result=result)
-    if result.rejections and not (disclosure := Disclosure.to(c, framework)).everything:
-        for rejection in event.commit_result.rejections:
-            rejection.message = disclosure.text(rejection.message)
+    if named:
+        disclosure = Disclosure.to(c, framework)
+        for position, message in named.items():
+            event.commit_result.rejections[position].message = disclosure.text(message)
     watch.attach_rows(c, framework, agent_ids, event.commit_result)
     c.to_framework(framework, event)
 
@@ -76,6 +87,7 @@ def finish(
     c: Cluster,
     framework: Framework,
     result: CommitResult,
+    named: NamedReasons,
     digest: bytes | None,
     agent_ids: Iterable[str],
     now: Now,
@@ -89,6 +101,7 @@ def finish(
         result.outcome = CommitResult.PARTIAL if result.rejections else CommitResult.COMMITTED
         history.last_launch_s = now.monotonic_s
     _count(c, history, result)
+    history.last_rejection = _first_reason(framework, result, named)
     if result.rejections or result.reason:
         first = next((r for r in result.rejections if r.reason != Rejection.GANG), None)
         reason = Rejection.Reason.Name(first.reason if first else result.reason).lower()
@@ -105,15 +118,21 @@ def finish(
             )
         )
     if digest is not None:
-        _remember(history, digest, result)
-    send(c, framework, result, agent_ids)
+        _remember(history, digest, result, named)
+    send(c, framework, result, named, agent_ids)
+
+
+def _first_reason(framework: Framework, result: CommitResult, named: NamedReasons) -> Message:
+    """Return the message of the commit, or else of its first claim that was rejected by itself."""
+    rejections = enumerate(result.rejections)
+    own = (named.get(n, each.message) for n, each in rejections if each.reason != Rejection.GANG)
+    return untyped(result.message or next(filter(None, own), ""), framework.framework_id)
 
 
 def _count(c: Cluster, history: History, result: CommitResult) -> None:
     history.commits += 1
     c.counters[f"commits/{CommitResult.Outcome.Name(result.outcome).lower()}"] += 1
     c.counters["claims_launched"] += result.launched
-    history.last_rejection = result.message
     if result.reason:
         name = Rejection.Reason.Name(result.reason).lower()
         history.rejected[name] += 1
@@ -123,8 +142,6 @@ def _count(c: Cluster, history: History, result: CommitResult) -> None:
         name = Rejection.Reason.Name(rejection.reason).lower()
         history.rejected[name] += 1
         c.counters[f"claims_rejected/{name}"] += 1
-        if rejection.reason != Rejection.GANG:
-            history.last_rejection = history.last_rejection or rejection.message
         if rejection.reason in CONFLICTS:
             conflicted = True
             history.contended[rejection.agent_id] += 1
@@ -137,12 +154,12 @@ def _count(c: Cluster, history: History, result: CommitResult) -> None:
         history.contended.update(dict(kept))
 
 
-def _remember(history: History, digest: bytes, result: CommitResult) -> None:
+def _remember(history: History, digest: bytes, result: CommitResult, named: NamedReasons) -> None:
     data = result.SerializeToString()
-    history.results[result.transaction_id] = digest, data
+    history.results[result.transaction_id] = digest, data, named
     history.result_bytes += len(data)
     while len(history.results) > MAX_RESULTS or (
         history.result_bytes > MAX_RESULT_BYTES and len(history.results) > 1
     ):
-        _, (_, oldest) = history.results.popitem(last=False)
+        _, (_, oldest, _) = history.results.popitem(last=False)
         history.result_bytes -= len(oldest)

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from master.allocator import cycle
 from master.allocator.admission import Packing
 from master.allocator.drf import DrfAllocator
 from master.allocator.headroom import Headroom, Part
@@ -57,30 +58,23 @@ def test_regression_seeds_keep_the_allocator_invariants(run, make, seed, steps):
     run(AllocatorHarness(make(options), options), rng, explain=run is RuledRun).go(steps)
 
 
-class PlainRoom(Headroom):
-    """Headroom that gives all free resources to the first contender."""
-
-    def is_unrestricted(self):
-        return False  # Otherwise the cycle would never call `part`.
-
-    def part(self, contender, agent, free, stage="long", taken=None, *, enough=True):
-        return Part(free, whole=free)
-
-
-class PlainAllocator(DrfAllocator):
-    def __init__(self, options):
-        super().__init__(options)
-        assert type(self._headroom) is Headroom
-        self._headroom = PlainRoom(self.options, self.roster, self._agents)
+def give_all_to_the_first_contender(monkeypatch):
+    # An unrestricted cycle would never ask for a part.
+    monkeypatch.setattr(Headroom, "is_unrestricted", lambda _: False)
+    monkeypatch.setattr(
+        cycle, "ordinary_part", lambda _h, _c, _a, free, *_, **__: Part(free, whole=free)
+    )
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_quota_headroom_does_not_change_allocations_when_no_role_has_a_quota(seed):
+def test_quota_headroom_does_not_change_allocations_when_no_role_has_a_quota(seed, monkeypatch):
     histories = []
     steps = min(1000, 15 * settings().max_examples)  # 1,000 in the full profile
-    for make in (DrfAllocator, PlainAllocator):
+    for is_plain in (False, True):
+        if is_plain:
+            give_all_to_the_first_contender(monkeypatch)
         options = AllocatorOptions(policies={"s": RolePolicy(weight=2.0)}, seed=seed)
-        h = AllocatorHarness(make(options), options)
+        h = AllocatorHarness(DrfAllocator(options), options)
         run = RandomRun(h, random.Random(seed), explain=seed % 2 == 0)
         run.go(steps)
         histories.append(run.history)

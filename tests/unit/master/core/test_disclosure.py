@@ -15,7 +15,15 @@ from master.console.paging import Query
 from master.core.state.cluster import Options
 from master.core.state.disclosure import Disclosure
 from master.core.state.transactions import TransactionLimits
-from mesos_py.allocation import AllocatorOptions
+from mesos_py.allocation import AllocatorOptions, Skip
+from mesos_py.model.messages import (
+    Message,
+    consumer_name,
+    framework_name,
+    reservation_name,
+    role_name,
+    untyped,
+)
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.policy import RolePolicy
 from mesos_py.security.authorization.actions import Action
@@ -56,7 +64,7 @@ class Tenants(SecuredWorld):
         for principal in ("admin", "ann"):
             view = Visibility(self.caller(principal))
             response = op.Response.Explain(
-                frameworks=[explain_framework(c, c.frameworks[own.id], now)],
+                frameworks=[explain_framework(c, c.frameworks[own.id], now, view.caller)],
                 roles=[explain_role(c, "ads", now, view.caller)],
             )
             hide_others(response, c, view)
@@ -156,21 +164,74 @@ def test_explain_hides_a_lender_that_reached_its_lend_limit():
     world.assert_explanation_hides(own, other)
 
 
+@pytest.mark.parametrize("is_typed", [True, False])
 @pytest.mark.parametrize(
-    "text",
+    "message",
     [
-        "consumer ads has all that it is entitled to, and {} has not",
-        "the plan puts consumer {}/. before ads",
-        "role 'ads' now outranks role '{}' by weight",
-        "for framework 'x' ({}), which has less than it needs",
+        lambda name: Message("consumer ads has enough, and ", consumer_name(name), " has not"),
+        lambda name: Message("the plan puts consumer ", consumer_name(f"{name}/."), " before ads"),
+        lambda name: role_name("ads") + " now outranks " + role_name(name) + " by weight",
+        lambda name: "for " + framework_name(f"{SECRET}'s", name) + ", which has too little",
+        lambda name: "it's 'odd that " + reservation_name(name) + " starts in 1m",
     ],
 )
-def test_unknown_names_and_other_tenants_names_are_masked_identically(text):
+def test_unknown_names_and_other_tenants_names_are_masked_identically(message, is_typed):
     world = Tenants()
     other, disclosure = world.other(), Disclosure(world.cluster, world.caller("ann"))
-    masked = {disclosure.text(text.format(name)) for name in (SECRET, other.id, "unknown")}
+    texts = [message(name) for name in (SECRET, other.id, "unknown")]
+    masked = {disclosure.text(each if is_typed else str(each)) for each in texts}
     assert len(masked) == 1
     assert_hidden(masked, other)
+
+
+def test_visible_names_and_public_quotes_are_kept():
+    world = Tenants()
+    own, disclosure = world.own(), Disclosure(world.cluster, world.caller("ann"), ["ads"])
+    names = framework_name("own", own.id) + " in " + role_name("ads")
+    assert disclosure.text(Message("need 'train' of ", names)) == "need 'train' of " + names
+    assert disclosure.text(str(names)) == names
+
+
+def test_plain_text_that_a_framework_knows_is_shown_in_full_only_to_its_principal():
+    world = Tenants()
+    own, other = world.own(), world.other()
+    disclosure = Disclosure(world.cluster, world.caller("ann"))
+    assert disclosure.text(untyped("no user 'bob'", own.id)) == "no user 'bob'"
+    assert disclosure.text(untyped("no user 'bob'", other.id)) == "no user (hidden)"
+
+
+def test_explain_hides_the_names_in_a_plug_in_allocators_plain_text():
+    class PlugIn(DrfAllocator):
+        def explain(self, framework_id, view, now_s):
+            return [Skip("held", f"kept in role {SECRET!r} for {other.id}")]
+
+    world = Tenants(PlugIn)
+    world.agent()
+    own, other = world.own(), world.other()
+    world.assert_explanation_hides(own, other)
+
+
+def test_a_rescinded_offer_does_not_name_the_role_that_caused_it():
+    world = Tenants()
+    agent, own, other = world.agent(), world.own(), world.other()
+    other.call(type=Call.SUPPRESS)
+    world.advance(1)
+    offer_id = next(iter(world.cluster.frameworks[own.id].offers))
+    world.core.set_policy(SECRET, RolePolicy(agents=frozenset({agent.id})), world.clock.now())
+    world.assert_explanation_hides(own, other)
+    own.take()
+    accept = Call.Accept(offer_ids=[{"value": offer_id}])
+    own.call(type=Call.ACCEPT, accept=accept)
+    assert SECRET not in str(own.take())
+
+
+def test_a_commit_result_names_a_role_for_a_framework_that_may_view_it():
+    world = Tenants()
+    dedicated = world.agent()
+    world.core.set_policy("ads", RolePolicy(agents=frozenset({dedicated.id})), world.clock.now())
+    other = world.other(SharedFramework)
+    result = other.commit(other.claim("a", dedicated))
+    assert result.rejections[0].message == "the agent is dedicated to role 'ads'"
 
 
 def test_the_cell_state_and_commit_results_hide_other_roles():
