@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import count
@@ -22,7 +23,7 @@ from mesos_py.allocation import (
     RevocationEnded,
     Tenant,
 )
-from mesos_py.model.task_units import UnitLabels
+from mesos_py.model.task_units import UnitLabels, is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import AllocatorHarness, BookedCluster
 
@@ -107,12 +108,21 @@ class RevocableHarness(AllocatorHarness):
         return grants
 
     def check(self, grant: Grant) -> None:
-        """Also allow a grant to exceed the quota headroom by what was revoked for it."""
+        """Also allow a grant to exceed the quota headroom by what the guarantees can take back.
+
+        That is what was revoked for the grant, what preemptible tasks hold, and the grant itself if
+        it is for preemptible work.
+        """
         if grant.backfill:
             # The reference model knows only the time limit of the short-task share.
             grant = replace(grant, max_task_s=None)
-        revoked = self._transfers.get((grant.framework_id, grant.role))
-        if revoked is None:
+        revoked = Counter(self._transfers.get((grant.framework_id, grant.role)))
+        for task in (task for tasks in self.cluster.tasks.values() for task in tasks):
+            if is_preemptible(task.cost):
+                revoked.update(task.resources.scalars)
+        if any(need.preemptible for need in self.frameworks[grant.framework_id].needs):
+            revoked.update(grant.resources.scalars)
+        if not (revoked and any(policy.guarantee for policy in self.policies.values())):
             super().check(grant)
             return
         for name, milli in grant.resources.scalars.items():
