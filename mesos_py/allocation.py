@@ -519,6 +519,7 @@ class Place:
         booked_s: The monotonic time of the booking. An earlier booking is served first.
         is_promised: Whether time limits guarantee the start.
         agent_ids: The agents on which free resources are kept for the work.
+        lends_s: Preemptible tasks that start after this time yield to the work.
     """
 
     framework_id: str
@@ -527,6 +528,7 @@ class Place:
     booked_s: float
     is_promised: bool
     agent_ids: tuple[str, ...]
+    lends_s: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,7 +79,7 @@ class Allowance(NamedTuple):
 
 def rules_for(work: Work) -> frozenset[Rule]:
     """Return the rules that bind some work. An exemption from a rule belongs here."""
-    return _RULES[work.stage]
+    return _RULES[work.stage] - {Rule.GUARANTEE} if work.is_guest else _RULES[work.stage]
 
 
 def allowance(

@@ -13,10 +13,11 @@ from master.allocator.refusal_words import in_brief
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.user_caps import need_of_task
-from master.allocator.work import Work
+from master.allocator.work import Work, is_guest
 from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
 from mesos_py.model.messages import role_name
 from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 class Gate:
@@ -55,6 +56,8 @@ class Gate:
         # The selection is repeated only if this pair changes.
         self._opened: tuple[str, float] | None = None
         self._deficit: Quantities = {}
+        # The last result of `_is_guest`, with the name of its `Need`.
+        self._guest_need: tuple[str, bool] | None = None
         # By agent ID, the `Need` name and resources of each task charged to this transaction.
         self._charged: dict[str, list[tuple[str, Resources]]] = {}
 
@@ -119,6 +122,7 @@ class Gate:
             may_use=self.is_open,
             task=resources,
             need_name=self._need_name,
+            is_guest=self._is_guest(),
         )
         with headroom.relaxed(headroom.unready if ready else (), deficit):
             allowed = allowance(headroom, work, agent, available)
@@ -127,6 +131,13 @@ class Gate:
             if (reason := allowed.reason) is None:
                 return None
             return Skip(reason.code, in_brief(headroom, self.contender, reason), agent_id)
+
+    def _is_guest(self) -> bool:
+        """Return whether the current tasks serve a `Need` that may use whatever is idle."""
+        if self._guest_need is None or self._guest_need[0] != self._need_name:
+            need = need_of_task(self.contender, self._need_name, EMPTY)
+            self._guest_need = self._need_name, is_guest(need, self._headroom.options)
+        return self._guest_need[1]
 
     def charge(self, agent_id: str, resources: Resources) -> None:
         if self._headroom.users:
@@ -140,6 +151,8 @@ class Gate:
         if self._is_restricted:
             self._headroom.calendar.use(agent_id, amounts, self.is_open)
             self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts)
+            if self._is_guest():
+                self._headroom.count_guest(self.contender.role, self._agents[agent_id], amounts)
 
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
         self._headroom.release(agent_id, tenant, sign)

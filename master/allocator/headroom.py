@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from master.allocator.admission import Admission
@@ -21,8 +22,9 @@ from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.sorter import Sorter
 from master.allocator.user_caps import UserCaps
-from master.allocator.work import BOOKED_STAGES, ORDINARY_STAGES, Stage, Work
+from master.allocator.work import BOOKED_STAGES, ORDINARY_STAGES, Stage, Work, is_guest
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Tenant, Window
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
@@ -153,6 +155,23 @@ class Headroom:
                 self._refresh_totals(agent_id)
             self._totals_stale = False
             self.quota.begin(view, self._free_totals.pools, self._free_totals.reserved)
+            if self.quota.has_unmet_guarantee:
+                self._count_running_guests()
+
+    def _count_running_guests(self) -> None:
+        # Reading tasks is slow, so skip the frameworks that declare no preemptible work.
+        for contender in self._roster.with_needs:
+            if any(is_guest(need, self.options) for need in contender.needs):
+                with suppress(Exception):  # The allocation cycle reports unreadable records.
+                    for task in self._view.tenants_of(contender.framework_id):
+                        if task.role == contender.role and is_preemptible(task.cost):
+                            agent = self._agents[task.agent_id]
+                            self.count_guest(task.role, agent, task.resources.scalars)
+
+    def count_guest(self, role: str, agent: AgentRow, amounts: Quantities, sign: int = 1) -> None:
+        """Record that preemptible tasks hold resources, which a guarantee could thus take back."""
+        if self.quota.guarantees and self._pool(agent) == SHARED:
+            self.quota.add_preemptible(role, scaled(amounts, sign))
 
     def load(self, calendar: Calendar) -> None:
         """Withhold booked resources from offers, and count them as used by their frameworks.
@@ -181,6 +200,8 @@ class Headroom:
         pair, amounts = (task.framework_id, task.role), task.resources.scalars
         if (agent := self._agents.get(agent_id)) is not None:
             self.assume(pair, agent, amounts, -sign, short=task.short)
+            if is_preemptible(task.cost):
+                self.count_guest(task.role, agent, amounts, -sign)
         if self.users:
             self.users.charge(pair, amounts, -sign)
 
@@ -264,6 +285,8 @@ class Headroom:
         for each in bookings if self.has_rules else ():
             if each.charged and (agent := self._agents.get(each.agent_id)) is not None:
                 self.assume(each.owner.pair, agent, each.charged, sign)
+                if is_guest(each.wait.need, self.options):
+                    self.count_guest(each.owner.role, agent, each.charged, sign)
                 if self.users and each.state is not State.FUTURE:
                     self.users.charge(each.owner.pair, each.charged, sign)
 
@@ -275,6 +298,8 @@ class Headroom:
         if part.booking is not None:
             self.discharge((part.booking,))
             part.booking.kept = {}
+            if is_guest(part.booking.wait.need, self.options):
+                self.count_guest(contender.role, agent, part.resources.unreserved.scalars)
         if self.users:
             self.users.charge(contender.pair, part.resources.plain.scalars)
         if self.options.short_share and (part.max_task_s is None or part.backfill):
@@ -469,8 +494,9 @@ class Headroom:
         is_open_ended = work.stage in ORDINARY_STAGES and work.stage != "short"
         if is_open_ended and needs and all(need.max_task_s for need in needs):
             ends.append(self.now_s + min(need.max_task_s or 0.0 for need in needs))
-        found = (w for end_s in ends for w in windows.in_the_way(agent, role, end_s, self.now_s))
-        return list(dict.fromkeys(found))
+        now_s, guest = self.now_s, work.is_guest
+        found = (windows.in_the_way(agent, role, end_s, now_s, is_guest=guest) for end_s in ends)
+        return list(dict.fromkeys(chain.from_iterable(found)))
 
     def has_reservation(self, role: str, agent: AgentRow) -> bool:
         """Return whether the role has an active or imminent advance reservation on the agent."""

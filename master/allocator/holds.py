@@ -13,6 +13,7 @@ from master.allocator.quantities import Quantities, add
 from master.allocator.roles import Contender
 from master.allocator.scheduler import windows
 from mesos_py.allocation import AgentRow, ClusterView, Tenant, Window
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources.gpu_surplus import kept_for_gpus
 
 
@@ -21,6 +22,11 @@ def latest_end_s(task: Tenant) -> float:
     if task.paused_since_s is None:
         return task.until_s
     return task.until_s + task.resumes_s - task.paused_since_s
+
+
+def load_of(task: Tenant) -> windows.Load:
+    scalars = task.resources.scalars
+    return windows.Load(task.role, scalars, latest_end_s(task), is_preemptible(task.cost))
 
 
 def kept_from_cpu_work(contender: Contender, agent: AgentRow, free_gpus: int) -> Quantities:
@@ -77,7 +83,7 @@ class Holds:
         if agent.agent_id not in self._loads:
             tasks, offers = self._view.tenants(agent.agent_id), self._view.on_offer(agent.agent_id)
             self._loads[agent.agent_id] = [
-                *(windows.Load(t.role, t.resources.scalars, latest_end_s(t)) for t in tasks),
+                *map(load_of, tasks),
                 *(windows.Load(each.role, each.resources.scalars, math.inf) for each in offers),
             ]
         return self._loads[agent.agent_id]

@@ -9,7 +9,7 @@ from master.allocator.headroom import NOTHING, Headroom, Part
 from master.allocator.quantities import ESSENTIAL, cap_scalars
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import Booking
-from master.allocator.work import Stage, Work
+from master.allocator.work import Stage, Work, is_guest
 from mesos_py.allocation import AgentRow
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -52,7 +52,14 @@ def booked_part(
     owner, wait = booking.owner, booking.wait
     ends_s = headroom.now_s + (wait.need.max_task_s or math.inf)
     stage: Stage = "backfill" if booking.is_backfill else "booked"
-    work = Work(owner, stage, ends_s, booking.kept, may_use=lambda each: each is booking)
+    work = Work(
+        owner,
+        stage,
+        ends_s,
+        booking.kept,
+        may_use=lambda each: each is booking,
+        is_guest=is_guest(wait.need, headroom.options),
+    )
     deficit = headroom.tolerance(wait.deficit if wait.paid or booking.is_borrowing else {})
     with headroom.relaxed([booking, *headroom.unready], deficit):
         allowed = allowance(headroom, work, agent, free)

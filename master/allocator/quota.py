@@ -9,6 +9,9 @@ nest, so a role's required headroom is the larger of its own shortfall and the s
 children. Free resources on a role's dedicated agents count towards its guarantee, as reservations
 do in Mesos.
 
+Preemptible tasks may use the headroom, so what they hold counts as free. Other work may thus start
+only while the guarantees can be met without killing it.
+
 All quantities are cluster-wide sums. As in Mesos, the headroom may be fragmented or lie on agents
 that the role cannot use.
 """
@@ -117,6 +120,8 @@ class Quota:
         self._caps: dict[tuple[str, bool], dict[str, Cap]] = {}
         self._owed: dict[str, dict[str, int]] = {}
         self._tolerated: Mapping[str, int] = {}
+        # What preemptible tasks hold on shared agents, by role.
+        self._preemptible: dict[str, dict[str, int]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._nodes)
@@ -142,6 +147,7 @@ class Quota:
         self._owed.clear()
         self._free = dict(pools.get(SHARED, {}))
         self._needed = {}
+        self._preemptible = {}
         for node in self._nodes.values():
             node.reset()
             try:
@@ -181,13 +187,33 @@ class Quota:
         self._free[name] = self._free.get(name, 0) + milli
         self._caps.clear()
 
+    def add_preemptible(self, role: str, amounts: Mapping[str, int]) -> None:
+        """Record that preemptible tasks hold this much more of what the role is charged for."""
+        add(self._preemptible.setdefault(role, {}), amounts)
+        self._caps.clear()
+
+    def _available(self, name: str) -> int:
+        """Return the free amount of a resource, plus what a guarantee can take back at no loss."""
+        found = self._free.get(name, 0)
+        # A role within its own guarantee loses nothing, even if its tasks are preemptible.
+        above: dict[_Node, int] = {}
+        for role, amounts in self._preemptible.items():
+            nodes = [node for node in self.chain(role) if name in node.guarantee]
+            for node in nodes:
+                above.setdefault(node, node.held.get(name, 0) - node.guarantee[name])
+            milli = max(0, min([amounts.get(name, 0), *(above[node] for node in nodes)]))
+            found += milli
+            for node in nodes:
+                above[node] -= milli
+        return found
+
     @contextmanager
     def without_more_surplus(self) -> Iterator[None]:
         """Keep the charges that are made in this context from leaving more to other roles."""
-        before = {name: self._free.get(name, 0) - milli for name, milli in self._needed.items()}
+        before = {name: self._available(name) - milli for name, milli in self._needed.items()}
         yield
         for name, surplus in before.items():
-            if (gain := self._free.get(name, 0) - self._needed[name] - surplus) > 0:
+            if (gain := self._available(name) - self._needed[name] - surplus) > 0:
                 self.add_free(name, -gain)
 
     def charge_reserved(self, role: str, owner: str, granted: Mapping[str, int]) -> None:
@@ -245,11 +271,11 @@ class Quota:
 
     def surplus(self, name: str) -> tuple[int, int]:
         """Return the free shared quantity of a resource and the headroom required of it."""
-        return self._free.get(name, 0), self._needed.get(name, 0)
+        return self._available(name), self._needed.get(name, 0)
 
     def deficit(self) -> dict[str, int]:
         """Return how much the free resources fall short of the unmet guarantees."""
-        gaps = {name: milli - self._free.get(name, 0) for name, milli in self._needed.items()}
+        gaps = {name: milli - self._available(name) for name, milli in self._needed.items()}
         return {name: milli for name, milli in gaps.items() if milli > 0}
 
     def tolerate(self, deficit: Mapping[str, int]) -> None:
@@ -311,7 +337,7 @@ class Quota:
             before, after = self._headroom_before_after(chain, name, caps)
             if own or name not in self._guaranteed:
                 continue
-            surplus = self._free.get(name, 0) - self._needed.get(name, 0)
+            surplus = self._available(name) - self._needed.get(name, 0)
             maximum = before - after + max(surplus + self._tolerated.get(name, 0), 0)
             if name not in caps or maximum < caps[name].maximum:
                 caps[name] = Cap(maximum, "quota")

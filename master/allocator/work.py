@@ -8,8 +8,10 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
 from master.allocator.scheduler.calendar import IsOpen
+from mesos_py.allocation import AllocatorOptions, Need
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
+from mesos_py.victims import OFF
 
 # An agent's free resources are offered in stages, in this order:
 # - "booked": bookings that are ready.
@@ -40,6 +42,7 @@ class Work(NamedTuple):
         need_name: For a claim, the `Need` that the task serves, if any.
         taken: For an offer, the framework's earlier grants on the agent in this cycle.
         is_enough_free: For an offer, whether the agent's free resources reach `min_offer_share`.
+        is_guest: Whether the tasks may use whatever is idle. See `is_guest`.
     """
 
     contender: Contender
@@ -51,3 +54,13 @@ class Work(NamedTuple):
     need_name: str = ""
     taken: Resources = EMPTY
     is_enough_free: bool = True
+    is_guest: bool = False
+
+
+def is_guest(need: Need, options: AllocatorOptions) -> bool:
+    """Return whether the tasks of a `Need` may use idle resources that are kept for other work.
+
+    Preemptible tasks may, because the master takes the resources back within seconds. That costs
+    the work that they are kept for nothing, and the tasks' owner has accepted the loss.
+    """
+    return need.preemptible and options.victims != OFF

@@ -201,6 +201,7 @@ class Places(_message.Message):
         BOOKED_AT_FIELD_NUMBER: _builtins.int
         IS_PROMISED_FIELD_NUMBER: _builtins.int
         AGENT_IDS_FIELD_NUMBER: _builtins.int
+        LENDS_AT_FIELD_NUMBER: _builtins.int
         framework_id: _builtins.str
         role: _builtins.str
         need: _builtins.str
@@ -208,6 +209,8 @@ class Places(_message.Message):
         booked_at: _builtins.float
         """A Unix time."""
         is_promised: _builtins.bool
+        lends_at: _builtins.float
+        """Preemptible tasks that start after this Unix time yield to the work. May be infinite."""
         @_builtins.property
         def agent_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """The agents on which free resources are kept for the work."""
@@ -221,10 +224,11 @@ class Places(_message.Message):
             booked_at: _builtins.float = ...,
             is_promised: _builtins.bool = ...,
             agent_ids: _abc.Iterable[_builtins.str] | None = ...,
+            lends_at: _builtins.float = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "booked_at", b"booked_at", "framework_id", b"framework_id", "is_promised", b"is_promised", "need", b"need", "role", b"role"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "booked_at", b"booked_at", "framework_id", b"framework_id", "is_promised", b"is_promised", "lends_at", b"lends_at", "need", b"need", "role", b"role"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

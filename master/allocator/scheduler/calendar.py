@@ -47,6 +47,8 @@ class Booking:
         is_backfill: Whether the tasks must end in time, because their resources are needed later
             for a future booking, an advance reservation, maintenance or a lending task.
         is_borrowing: Whether the tasks use the CPUs of lending tasks.
+        is_guest: Whether preemptible tasks may be using resources that are kept for other work.
+        is_lent: Whether preemptible tasks may use the resources of a future booking.
         is_offerable: Whether the booking is ready, and none of it is offered to another framework.
         closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
             has already considered their waiting tasks.
@@ -66,6 +68,8 @@ class Booking:
     is_firm: bool = False
     is_backfill: bool = False
     is_borrowing: bool = False
+    is_guest: bool = False
+    is_lent: bool = False
     is_offerable: bool = False
     closed_to: Collection[Contender] = ()
     waits_for: Sequence[Tenant] = ()

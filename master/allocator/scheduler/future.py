@@ -43,10 +43,12 @@ from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.rights import yields_to_booking
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 
 # In a large cluster, a search for a start time samples _SAMPLE_SIZE agents. One scheduling pass
@@ -60,6 +62,8 @@ _MIN_REVIEW_S: Final = 60.0
 # An estimated start is near if it is within _NEAR_S, or within _NEAR_PART of the time waited.
 _NEAR_S: Final = 4 * 3600.0
 _NEAR_PART: Final = 1 / 20
+# A margin for comparing a task's start time with `Wait.lends_s`.
+_LEND_DELAY_S: Final = 1.0
 
 
 class Booker:
@@ -99,21 +103,25 @@ class Booker:
             if self.is_smallest_waiting(wait):
                 self._small_owners.add(wait.contender.owner)
             is_allowed = is_allowed and wait.contender.owner not in self._small_owners
-        if not verdict.is_entitled and self._would_be_preempted(wait):
+        verdict.is_exposed = self._is_exposed(wait, verdict)
+        if verdict.is_exposed:
             return
         if is_allowed and policy.reach.can_fit(wait.contender, wait.need, wait.together, mask):
             self._searches += 1
             self._book_on(mask, wait, verdict)
 
-    def _would_be_preempted(self, wait: Wait) -> bool:
-        """Return whether work beyond its fair share would lose its resources once it had started.
+    def _is_exposed(self, wait: Wait, verdict: Verdict) -> bool:
+        """Return whether another user's fair share would preempt the work once it had started.
 
         Such work does not book. It would idle resources, start and be preempted, over and over.
         """
-        if wait.need.preemptible:
-            return True
-        has_wait = self._model.policy.options.fair_share_wait_s < math.inf
-        return has_wait and covers(self._held_by_user(wait), wait.size)
+        policy = self._model.policy
+        if not self._model.is_guest(wait):
+            has_wait = policy.options.fair_share_wait_s < math.inf
+            is_divisible = has_wait and covers(self._held_by_user(wait), wait.size)
+            return is_divisible and not verdict.is_entitled
+        users = (pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools)
+        return all(user.units_within_share(wait.size) < wait.together for user in users)
 
     def _held_by_user(self, wait: Wait) -> Quantities:
         held: dict[str, int] = {}
@@ -150,6 +158,7 @@ class Booker:
         is_lowest = not (model.policy.roster.past or any(self._held_by_user(wait).values()))
         is_firm = wait.is_promised or is_lowest or not verdict.is_small
         verdict.is_promised = first.is_certain and is_firm
+        self._lend(wait, verdict, search.bookings)
         if is_reviewed:
             change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
             self.wake_s = min(self.wake_s, model.now_s + change_s)
@@ -168,6 +177,24 @@ class Booker:
             for booking in search.bookings:
                 booking.kept, booking.charged, booking.slack = {}, {}, {}
         model.book(search.bookings)
+
+    def _lend(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> None:
+        """Open the bookings to preemptible tasks, once those can be told from earlier tasks.
+
+        Only the start time shows that a task has overtaken the booked work. So lending begins after
+        the preemptible tasks that were ahead in the queue have launched.
+        """
+        model, is_lent = self._model, True
+        if verdict.is_promised or not verdict.is_small:
+            is_behind = any(
+                model.is_guest(b.wait) and b.state is not State.FUTURE for b in model.bookings
+            )
+            verdict.lends_s = min(wait.lends_s, math.inf if is_behind else model.now_s)
+            is_lent = model.now_s >= verdict.lends_s + _LEND_DELAY_S
+            if not is_lent and any(map(model.is_guest, model.policy.waits)):
+                self.wake_s = min(self.wake_s, verdict.lends_s + _LEND_DELAY_S)
+        for booking in bookings:
+            booking.is_lent = is_lent
 
     def _near_until_s(self, wait: Wait) -> float:
         """Return the latest estimated start for which resources are kept idle."""
@@ -204,7 +231,9 @@ class Booker:
         for area in areas:
             agent_ids = self._vacancies.sample(model.policy.reach, area, wait.agents, size)
             sites = model.sites_for(wait, agent_ids)
-            releases = sorted(_releases(model, sites), key=lambda r: (r.at_s, -r.task.since_s))
+            releases = sorted(
+                _releases(model, wait, sites), key=lambda r: (r.at_s, -r.task.since_s)
+            )
             for is_guess in sorted({each.is_guess for each in releases} or {False}):
                 searches.append(search := _Search(model, wait, sites, releases, is_guess))
                 search.run()
@@ -361,7 +390,7 @@ class _Search:
         return booking
 
 
-def _releases(model: Model, sites: Sequence[Site]) -> Iterator[_Release]:
+def _releases(model: Model, wait: Wait, sites: Sequence[Site]) -> Iterator[_Release]:
     """Yield the expected task exits that a booking may wait for.
 
     A task without a time limit is assumed to be halfway through its run.
@@ -370,9 +399,14 @@ def _releases(model: Model, sites: Sequence[Site]) -> Iterator[_Release]:
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
         for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
-            if task.short or task.unit.service or (stopped and task in stopped):
+            if task.short or (stopped and task in stopped):
                 continue
-            if task.until_s < math.inf:
+            may_yield = task.since_s > wait.lends_s and is_preemptible(task.cost)
+            if may_yield and yields_to_booking(model, wait, model.units.unit_of(task)):
+                yield _Release(now_s, False, task, site)
+            elif task.unit.service:
+                continue
+            elif task.until_s < math.inf:
                 yield _Release(task.until_s, False, task, site)
             else:
                 # The task's start time may be unknown.
@@ -389,4 +423,5 @@ def _placed(model: Model, site: Site) -> Iterator[Tenant]:
         wait, agent_id = booking.wait, site.agent.agent_id
         if not wait.need.service:
             task = Tenant(*wait.contender.pair, "", wait.need.resources, model.now_s)
-            yield replace(task, agent_id=agent_id, until_s=model.ends_s(wait))
+            cost = 0.0 if model.is_guest(wait) else None
+            yield replace(task, cost=cost, agent_id=agent_id, until_s=model.ends_s(wait))

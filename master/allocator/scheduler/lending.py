@@ -24,6 +24,7 @@ from master.allocator.scheduler import topology
 from master.allocator.scheduler.entitlement import is_entitled
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Pool
+from master.allocator.scheduler.prices import is_reserved_elsewhere
 from master.allocator.scheduler.reach import Mask
 from master.allocator.scheduler.rights import may_borrow
 from master.allocator.scheduler.units import Unit, cpus_of, rank_of
@@ -316,6 +317,10 @@ class Lending:
         if unit in model.lenders or unit in model.stopped or unit.is_leaving or unit.noticed_for:
             return False
         if not all(task.unit.pausable and not task.unit.service for task in unit.tasks):
+            return False
+        if model.is_guest(wait) and is_reserved_elsewhere(
+            model, wait, unit, model.site(unit.first.agent_id)
+        ):
             return False
         if not all(task.can_pause for task in unit.tasks):
             # The task may still be starting. Retry with backoff, in case it can never lend.

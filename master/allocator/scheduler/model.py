@@ -15,7 +15,7 @@ from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
 from master.allocator.holds import kept_from_cpu_work
 from master.allocator.placement import can_host, meets_minimum, usable_by
-from master.allocator.quantities import Quantities, add, covers, least, subtract, times_in
+from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
 from master.allocator.scheduler import windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.policy import Policy, Pool
@@ -23,8 +23,9 @@ from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import Unit, Units, cpus_of
 from master.allocator.scheduler.waits import Wait
 from master.allocator.sorter import OnFailure
-from master.allocator.work import Work
+from master.allocator.work import Work, is_guest
 from mesos_py.allocation import AgentRow, Tenant, Window
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import kept_for_gpus
 from mesos_py.resources.usable import for_role, take_any
@@ -155,6 +156,14 @@ class Model:
         """Return the latest time at which a task of `wait` would end if it started now."""
         return self.now_s + (wait.need.max_task_s or math.inf)
 
+    def is_guest(self, wait: Wait) -> bool:
+        """Return whether the tasks of `wait` may use idle resources that are kept for others."""
+        return is_guest(wait.need, self.policy.options)
+
+    def passes(self, wait: Wait, future: Booking) -> bool:
+        """Return whether a task of `wait` would end or yield in time for a booked start."""
+        return self.ends_s(wait) <= future.start_s or (future.is_lent and self.is_guest(wait))
+
     def placed_count(self, wait: Wait) -> int:
         return len(self._placed.get(wait, ()))
 
@@ -170,7 +179,7 @@ class Model:
         kept, future = kept_from_cpu_work(wait.contender, site.agent, gpus), site.future
         if kept and self._replaces_gpu_tasks(wait, site, coming=coming):
             kept = self._kept_after_preemption(site, kept)
-        if future is not None and self.ends_s(wait) > future.start_s:
+        if future is not None and not self.passes(wait, future):
             # The booking may keep some of this for the GPUs already.
             is_for_gpus = future.kept.get("gpus")
             kept = subtract(kept, subtract(future.kept, {} if is_for_gpus else future.charged))
@@ -206,14 +215,23 @@ class Model:
         """Return the maintenance and other roles' reservations that a new task would overlap."""
         if not site.agent.windows:
             return []
-        return windows.in_the_way(site.agent, wait.contender.role, self.ends_s(wait), self.now_s)
+        role, guest = wait.contender.role, self.is_guest(wait)
+        return windows.in_the_way(site.agent, role, self.ends_s(wait), self.now_s, is_guest=guest)
 
     def loads(self, site: Site) -> list[windows.Load]:
         """Return the usage of an agent's running and newly placed tasks, except stopped tasks."""
         running = (t for t in self.units.tasks_on(site.agent.agent_id) if t not in site.stopped)
         return [
-            *(windows.Load(task.role, task.resources.scalars, task.until_s) for task in running),
-            *(windows.Load(b.owner.role, b.wait.size, self.ends_s(b.wait)) for b in site.placed),
+            *(
+                windows.Load(
+                    task.role, task.resources.scalars, task.until_s, is_preemptible(task.cost)
+                )
+                for task in running
+            ),
+            *(
+                windows.Load(b.owner.role, b.wait.size, self.ends_s(b.wait), self.is_guest(b.wait))
+                for b in site.placed
+            ),
         ]
 
     def reserved_seats(self, wait: Wait, site: Site) -> int:
@@ -235,7 +253,7 @@ class Model:
         room, future = site.spare, site.future
         if coming and site.coming:
             add(room := dict(room), site.coming)
-        if future is not None and self.ends_s(wait) <= future.start_s:
+        if future is not None and self.passes(wait, future):
             add(room := dict(room), future.kept)
         elif future is not None and not future.owner.gpu_capable:
             part = kept_for_gpus(site.agent.total.plain.scalars, wait.size.get("gpus", 0))
@@ -287,7 +305,7 @@ class Model:
             if not items.contains(Resources({}, size.ranges, size.sets)):
                 return "nothing-free"
         if coming and future is not None and future.is_certain:
-            outlasts = self.ends_s(wait) > future.start_s
+            outlasts = not self.passes(wait, future)
             if outlasts and not covers(future.slack, size.scalars):
                 return "held"
         amounts = self._unreserved_part(wait, site)
@@ -315,12 +333,14 @@ class Model:
 
     def allowance(self, wait: Wait, site: Site, amounts: Quantities) -> Allowance:
         """Return what tasks of `wait` that need `amounts` may take, with every booking counted."""
-        work = Work(wait.contender, "pass", self.ends_s(wait), amounts)
+        work = Work(
+            wait.contender, "pass", self.ends_s(wait), amounts, is_guest=self.is_guest(wait)
+        )
         return allowance(self.rules, work, site.agent)
 
     def _passed(self, wait: Wait) -> list[Booking]:
-        """Return the future bookings that start after a task of `wait` would have ended."""
-        return [each for each in self._futures if self.ends_s(wait) <= each.start_s]
+        """Return the future bookings that a task of `wait` would not delay."""
+        return [each for each in self._futures if self.passes(wait, each)]
 
     def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
         if not site.reserved:
@@ -357,11 +377,12 @@ class Model:
         # The task is a backfill if it uses resources that a future booking withholds. It is also a
         # backfill if it fits a role limit only by ignoring such a booking.
         is_backfill = bool(borrowed) and future is not None and self.ends_s(wait) <= future.start_s
-        if not borrowed and self.rules.has_rules and self._passed(wait):
+        guest = self.is_guest(wait)
+        if not borrowed and self.rules.has_rules and not guest and self._passed(wait):
             is_backfill = self.allowance(wait, site, amounts).reason is not None
         if site.agent.windows and wait.need.max_task_s:
             is_backfill |= bool(
-                windows.in_the_way(site.agent, contender.role, math.inf, self.now_s)
+                windows.in_the_way(site.agent, contender.role, math.inf, self.now_s, is_guest=guest)
             )
         # A task on borrowed CPUs can start now, even if tasks preempted for `wait` have not exited.
         may_wait = wait.paid and not is_borrowing
@@ -374,10 +395,10 @@ class Model:
             self._add(future.kept, borrowed, -1)
             uncharged = subtract(future.charged, future.kept)
             self._add(future.charged, uncharged, -1)
-            self._charge(future.owner.pair, site, uncharged, -1)
-        if future is not None and (is_borrowing or self.ends_s(wait) > future.start_s):
+            self.charge(future.wait, site, scaled(uncharged, -1))
+        if future is not None and (is_borrowing or not self.passes(wait, future)):
             self._add(future.slack, amounts, -1)
-        self._charge(contender.pair, site, amounts, 1)
+        self._charge(contender.pair, site, amounts, 1, guest=guest)
         for node in site.pool.shares.path(*contender.pair):
             self._add(node.held, wait.size, 1)
             if not wait.paid or node.key.kind == "user":
@@ -385,6 +406,9 @@ class Model:
         state = State.FREEING if is_freeing else State.READY
         booking = Booking(wait, site.agent.agent_id, state, 1, kept)
         booking.is_backfill, booking.is_borrowing = is_backfill or is_borrowing, is_borrowing
+        # Ordinary offers never include what is kept for others, so only a booking can deliver it.
+        is_kept = borrowed or site.agent.windows or self.rules.quota.has_unmet_guarantee
+        booking.is_guest = guest and bool(is_kept)
         if leaving := self.policy.displaced.get(wait):
             booking.replaces = leaving[self.placed_count(wait) :][:1]
         for bookings in (self.bookings, site.placed, self._placed.setdefault(wait, [])):
@@ -403,8 +427,7 @@ class Model:
             return ""
         mark = self.mark()
         for task in (task for unit in self.stopped for task in unit.tasks):
-            pair, amounts = (task.framework_id, task.role), task.resources.scalars
-            self._charge(pair, self.site(task.agent_id), amounts, 1, task.short)
+            self._charge_task(task, self.site(task.agent_id), 1)
         refusal = self.refusal(wait, site, self._unreserved_part(wait, site))
         self.undo(mark)
         return refusal
@@ -468,7 +491,7 @@ class Model:
 
     def release(self, task: Tenant, site: Site) -> None:
         """Stop counting a task against limits and guarantees, without freeing it on the agent."""
-        self._charge((task.framework_id, task.role), site, task.resources.scalars, -1, task.short)
+        self._charge_task(task, site, -1)
 
     def expire(self, task: Tenant, site: Site) -> None:
         """Like `release`, for a later exit. Borrowed CPUs return to their lenders, not to quota."""
@@ -485,20 +508,38 @@ class Model:
                 site.future = booking
             add(site.spare, booking.kept, -1)
             self.rules.assume(booking.owner.pair, site.agent, booking.charged)
+            if self.is_guest(booking.wait):
+                self.rules.count_guest(booking.owner.role, site.agent, booking.charged)
             self.bookings.append(booking)
             self._futures.append(booking)
 
     def charge(self, wait: Wait, site: Site, amounts: Quantities) -> None:
         """Count `amounts` against a framework's limits and guarantees, without placing a task."""
-        self._charge(wait.contender.pair, site, amounts, 1)
+        self._charge(wait.contender.pair, site, amounts, 1, guest=self.is_guest(wait))
+
+    def _charge_task(self, task: Tenant, site: Site, sign: int) -> None:
+        pair, guest = (task.framework_id, task.role), is_preemptible(task.cost)
+        self._charge(pair, site, task.resources.scalars, sign, short=task.short, guest=guest)
 
     def _charge(
-        self, pair: tuple[str, str], site: Site, amounts: Quantities, sign: int, short: bool = False
+        self,
+        pair: tuple[str, str],
+        site: Site,
+        amounts: Quantities,
+        sign: int,
+        *,
+        short: bool = False,
+        guest: bool = False,
     ) -> None:
         if self.rules.has_rules:
             assume = partial(self.rules.assume, pair, site.agent, amounts, short=short)
             assume(sign)
             self._undo.append(partial(assume, -sign))
+            if guest:
+                self.rules.count_guest(pair[1], site.agent, amounts, sign)
+                self._undo.append(
+                    partial(self.rules.count_guest, pair[1], site.agent, amounts, -sign)
+                )
 
     def _lend(self, site: Site, cpus: int) -> None:
         self.rules.lend(site.agent, cpus)

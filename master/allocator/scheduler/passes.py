@@ -367,7 +367,9 @@ class Pass:
         for booking in bookings:
             has_cost = booking.is_borrowing or bool(verdict.victims)
             booking.is_firm = is_firm or wait.need.gang or has_cost
-            if not booking.is_firm and (is_chance or wait.is_guess or self._is_wanted(booking)):
+            if booking.is_firm or (booking.is_guest and not self._is_wanted(booking)):
+                continue
+            if is_chance or wait.is_guess or self._is_wanted(booking):
                 self.unbound.add(booking)
 
     def _is_wanted(self, booking: Booking) -> bool:
@@ -388,7 +390,7 @@ class Pass:
         model = self.model
         site, mark = model.site(booking.agent_id), model.mark()
         model.charge(booking.wait, site, scaled(booking.kept, -1))
-        is_refused = model.rules.refusal(booking.owner, site.agent, booking.kept)
+        is_refused = model.allowance(booking.wait, site, booking.kept).reason
         model.undo(mark)
         return booking.wait.is_guess or not is_refused
 

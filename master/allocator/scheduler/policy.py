@@ -22,6 +22,7 @@ from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
 from master.allocator.user_caps import UserCaps, describe_cap
+from master.allocator.work import is_guest
 from mesos_py.allocation import AllocatorOptions, ClusterView, Tenant
 from mesos_py.model.messages import Message, framework_name
 from mesos_py.policy import ancestors, is_under
@@ -50,6 +51,8 @@ class Cause(Enum):
     OWN_WORK = auto()
     # The victim uses resources that an advance reservation holds for the waiting role.
     RESERVATION = auto()
+    # The victim is preemptible, and has overtaken the waiting work, which has booked its start.
+    BOOKING = auto()
     # The victim has left its GPUs unused for longer than its role allows.
     IDLE = auto()
 
@@ -60,6 +63,7 @@ _WHY = {
     Cause.PRIORITY: "which has a higher priority",
     Cause.OWN_WORK: "which runs more important work of the same user",
     Cause.RESERVATION: "whose role has an advance reservation on the agent",
+    Cause.BOOKING: "which had booked the resources before this task started",
     Cause.IDLE: "which waits for the GPUs that this task has left idle",
 }
 
@@ -153,7 +157,7 @@ class Policy:
         self.hold_s = options.revocation_hold_s
         self._guaranteed = [role for role in roster.roles.values() if role.policy.guarantee]
         self._masks: dict[Wait, Mask] = {}
-        self._ceilings: dict[str, Quantities] = {}
+        self._ceilings: dict[tuple[str, bool], Quantities] = {}
         self.waits: list[Wait] = []
         self.impossible: list[Wait] = []
         for wait in waits:
@@ -213,7 +217,9 @@ class Policy:
     def _waiting_wants(self, agents: Mask, holdings: Mapping[Contender, Quantities]) -> list[Want]:
         def allowed(contender: Contender) -> dict[str, int]:
             held = holdings.get(contender, {})
-            return {n: m - held.get(n, 0) for n, m in self._ceilings[contender.role].items()}
+            has_guests = any(is_guest(need, self.options) for need in contender.needs)
+            most = self._ceiling(contender.role, is_guest=has_guests)
+            return {name: milli - held.get(name, 0) for name, milli in most.items()}
 
         waits = self.waits
         if self.roster.user_caps:
@@ -234,19 +240,21 @@ class Policy:
         """Return whether the next task or gang of `wait` could start on an empty cluster."""
         if not self.reach.can_fit(wait.contender, wait.need, wait.together):
             return False
-        role = wait.contender.role
-        if role not in self._ceilings:
-            self._ceilings[role] = self._ceiling(role)
-        most = self._ceilings[role]
+        most = self._ceiling(wait.contender.role, is_guest=is_guest(wait.need, self.options))
         return all(wait.together * m <= most.get(n, math.inf) for n, m in wait.size.items())
 
-    def _ceiling(self, role: str) -> Quantities:
+    def _ceiling(self, role: str, *, is_guest: bool) -> Quantities:
         """Return the most that a role could ever hold, given its limits and others' guarantees."""
+        if (role, is_guest) not in self._ceilings:
+            self._ceilings[role, is_guest] = self._find_ceiling(role, is_guest=is_guest)
+        return self._ceilings[role, is_guest]
+
+    def _find_ceiling(self, role: str, *, is_guest: bool) -> Quantities:
         most: dict[str, int] = {}
         # Subtract other roles' guarantees from the cluster's total. Skip this if the role might use
         # dedicated agents or reserved resources, because those guarantees do not apply there.
         has_own = self.reach.reservations or any(is_under(role, each) for each in self._reserved)
-        if self._guaranteed and not (has_own or self.reach.has_reserved):
+        if self._guaranteed and not (is_guest or has_own or self.reach.has_reserved):
             most = dict(self.view.cluster_total())
             others = {each.name: each for each in self._guaranteed if not is_under(role, each.name)}
             for name, each in others.items():

@@ -218,7 +218,12 @@ class Preemptor:
         """
         model, agent_ids = self._model, self._agents(wait, verdict, mask)
         survey = self._survey(mask, max(_SAMPLE_SIZE, 2 * wait.together)) if agent_ids else None
-        if survey is None or self.settings.is_thorough:
+        # The examples are the oldest tasks, but the youngest ones yield to a booking.
+        if (
+            survey is None
+            or self.settings.is_thorough
+            or (survey.yielding and wait.lends_s < math.inf)
+        ):
             return agent_ids
         claim = Claim(model, wait, verdict, is_round=True)
         for task in (each for each in survey.examples.values() if not each.short):
@@ -248,9 +253,8 @@ class Preemptor:
         ):
             return survey.agent_ids
         if not verdict.is_entitled:
-            return (
-                survey.with_cheap_work if survey.yielding and is_below_share(policy, wait) else ()
-            )
+            has_right = wait.lends_s < math.inf or is_below_share(policy, wait)
+            return survey.with_cheap_work if survey.yielding and has_right else ()
         ripe_s = min(wait.entitled_s, model.now_s) + policy.options.fair_share_wait_s
         takes_any_age = ripe_s <= model.now_s or policy.is_hurried or self.settings.is_thorough
         if takes_any_age or verdict.is_guaranteed:

@@ -75,8 +75,8 @@ def harm_of(model: Model, unit: Unit) -> int:
 def is_reserved_elsewhere(model: Model, wait: Wait, unit: Unit, site: Site) -> bool:
     """Return whether `unit` uses an advance reservation that the waiting role does not share.
 
-    The agent `site` is not checked, because the waiting task could not use reserved resources
-    that are freed there anyway.
+    The agent `site` is checked only for a preemptible waiting task, because no other task could use
+    reserved resources that are freed there.
     """
     role = wait.contender.role
     agents = (model.site(task.agent_id).agent for task in unit.tasks)
@@ -84,7 +84,7 @@ def is_reserved_elsewhere(model: Model, wait: Wait, unit: Unit, site: Site) -> b
         model.rules.has_reservation(unit.first.role, agent)
         and not model.rules.has_reservation(role, agent)
         for agent in agents
-        if agent is not site.agent
+        if agent is not site.agent or model.is_guest(wait)
     )
 
 

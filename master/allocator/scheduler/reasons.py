@@ -102,6 +102,8 @@ def summarize(done: Pass, wait: Wait) -> str:
         return "; ".join(filter(None, ["what is free is kept for a job ahead of it", advice]))
     if verdict.ahead is not None:
         return "waits for the jobs ahead of it"
+    if verdict.is_exposed:
+        return "waits for idle resources, because it exceeds its user's share"
     if verdict.future is not None or not policy.options.later_bookings:
         return "waits for running tasks to end"
     return "waits for services or long tasks that may never end"

@@ -89,7 +89,7 @@ def places_of(done: Pass) -> list[Place]:
         if verdict.keeps_booking and (wait.is_promised or not wait.is_small):
             agent_ids = tuple(sorted(wait.agents)) if wait.is_near else ()
             owner = *wait.contender.pair, wait.need.name
-            places.append(Place(*owner, wait.booked_s, wait.is_promised, agent_ids))
+            places.append(Place(*owner, wait.booked_s, wait.is_promised, agent_ids, wait.lends_s))
     return places
 
 
@@ -103,7 +103,7 @@ def notices_of(done: Pass) -> Iterator[Notice]:
             pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
             reason = policy.reason(pool, wait.contender, role, cause)
             grace_s = policy.terms(pool, role).grace_s
-            if cause in (Cause.RESERVATION, Cause.IDLE):
+            if cause in (Cause.RESERVATION, Cause.BOOKING, Cause.IDLE):
                 reason, grace_s = Policy.reason(policy, pool, wait.contender, role, cause), None
             for task in unit.tasks:
                 yield Notice(

@@ -8,6 +8,7 @@ return:
 - Preemptible work yields only to a claimant that stays below what the victim's user holds.
 - For priority and for a user's own work, the claimant ranks strictly higher.
 - For an advance reservation, the resources are closed to the victim.
+- For a booking, the victim is preemptible, and the claimant would not be preempted once it runs.
 - For idle GPUs, the victim is stopped for good.
 
 A fair share preempts only work that was marked preemptible. Nobody can tell from outside what a
@@ -40,7 +41,13 @@ from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 from mesos_py.model.task_units import is_preemptible
 
 # The reasons for preemption that apply even if the waiting work exceeds its fair share.
-_BEYOND_SHARE: Final = (Cause.PRIORITY, Cause.OWN_WORK, Cause.RESERVATION, Cause.IDLE)
+_BEYOND_SHARE: Final = (
+    Cause.PRIORITY,
+    Cause.OWN_WORK,
+    Cause.RESERVATION,
+    Cause.BOOKING,
+    Cause.IDLE,
+)
 # Dominant shares that differ by less than this are equal.
 _EPSILON: Final = 1e-9
 # How often to check whether the instances of a service have become ready.
@@ -65,6 +72,26 @@ def may_borrow(model: Model, wait: Wait, unit: Unit, pool: Pool, *, is_within: b
     if not is_within or any(node.is_within_guarantee(task.resources.scalars) for node in theirs):
         return False
     return _exceeds_share(theirs, ["cpus"]) and has_room(mine, wait)
+
+
+def yields_to_booking(model: Model, wait: Wait, unit: Unit) -> bool:
+    """Return whether `unit` is preemptible work that has overtaken the booked work `wait`.
+
+    Such work yields whatever the fair shares are. Work that was ahead in the queue keeps its
+    ordinary protection, as does work that somebody has asked to put first.
+    """
+    task = unit.first
+    if not (unit.since_s > wait.lends_s and unit.is_preemptible) or task.precedence > 0:
+        return False
+    pool = model.policy.pool_of(task.agent_id)
+    mine = pool.shares.path(*wait.contender.pair)
+    theirs = model.path(pool, task.framework_id, task.role)
+    if mine[-2] is theirs[-2] and (unit.rank > wait.rank or wait.serves(task)):
+        return False
+    if model.policy.ranking.outranks(task, wait.contender):
+        return False
+    rivals = theirs[rivals_of(mine, theirs)]
+    return not any(node.is_within_guarantee(task.resources.scalars) for node in rivals)
 
 
 def _exceeds_share(nodes: Sequence[Node], names: Collection[str]) -> bool:
@@ -169,13 +196,14 @@ class Claim:
         """
         wait, task, policy = self._wait, unit.first, self._policy
         if policy.reach.with_windows and self._is_in_reservation(unit):
-            is_due = self._is_round or self._has_notice(unit)
-            self.wake_s = self.wake_s if is_due else self._model.now_s
-            return Right(Cause.RESERVATION) if is_due else None
+            return Right(Cause.RESERVATION) if self._is_in_time(unit) else None
         if task.is_idle and "gpus" in lacking and all(each.is_idle for each in unit.tasks):
             # A task of the same `Need` would probably leave the GPUs idle too.
             is_due = not wait.serves(task) and self._is_due(unit, pool, wait.since_s)
             return Right(Cause.IDLE) if is_due else None
+        is_first = self._model.placed_count(wait) < wait.together
+        if is_first and yields_to_booking(self._model, wait, unit):
+            return Right(Cause.BOOKING) if self._is_in_time(unit) else None
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
         is_same_user, rivals = mine[-2] is theirs[-2], rivals_of(mine, theirs)
@@ -214,6 +242,12 @@ class Claim:
         if is_same_user:
             return self._own_work(unit, pool, Right(Cause.SHARE, not is_above) if is_fair else None)
         return self._for_share(unit, pool, lacking) if is_fair else None
+
+    def _is_in_time(self, unit: Unit) -> bool:
+        """Return whether `unit` may be chosen in this pass. If not, ask for the next round."""
+        is_due = self._is_round or self._has_notice(unit)
+        self.wake_s = self.wake_s if is_due else self._model.now_s
+        return is_due
 
     def _for_share(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
         """Return the right to preempt another user's work for a fair share, unless it is spared."""

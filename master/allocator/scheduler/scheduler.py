@@ -23,6 +23,7 @@ from master.allocator.scheduler.preempting import Preemption
 from master.allocator.scheduler.reach import ReachIndex
 from master.allocator.scheduler.units import TaskKey, Units
 from master.allocator.scheduler.vacancies import Vacancies
+from master.allocator.scheduler.verdicts import Verdict
 from master.allocator.scheduler.waits import Guess, Wait, Waits
 from master.allocator.scheduler.windows import Timeline
 from master.allocator.sorter import OnFailure
@@ -222,6 +223,9 @@ class Scheduler:
             return False
         if any(wait.has_grown and wait.contender.refusals for wait in waits):
             return False
+        if rules.quota.has_unmet_guarantee and any(wait.need.preemptible for wait in waits):
+            # Only a booking gives preemptible work the resources that a guarantee leaves idle.
+            return False
         if rules.has_rules and any(wait.contender.watching for wait in waits):
             # A shared-state scheduler relies on the `Outlook` from a scheduling pass to avoid
             # launches that a rule, such as quota, would reject.
@@ -336,13 +340,7 @@ class Scheduler:
             wait.gpu_agents = _gpu_agents(done.model, wait, placed) if wait.paid else ()
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
-            is_booked = verdict.keeps_booking or (wait.keeps_booking and placed)
-            wait.booked_s = min(wait.booked_s, now_s) if is_booked else math.inf
-            if verdict.future is not None:
-                wait.turn, wait.is_small = verdict.turn, verdict.is_small
-                wait.is_near, wait.is_promised = verdict.is_near, verdict.is_promised
-            elif not is_booked:
-                wait.is_near = wait.is_promised = False
+            _remember_place(wait, verdict, now_s, is_placed=bool(placed))
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
             # A new loan frees its CPUs right after this pass, and must keep its turn until then.
@@ -370,6 +368,16 @@ class Scheduler:
         wait.lapse(now_s)
         self.is_stale = self._is_changed = True
         self.wake_s = min(self.wake_s, now_s + _MIN_INTERVAL_S)
+
+
+def _remember_place(wait: Wait, verdict: Verdict, now_s: float, *, is_placed: bool) -> None:
+    if verdict.future is not None:
+        wait.turn, wait.is_small = verdict.turn, verdict.is_small
+    if verdict.keeps_booking:
+        wait.booked_s, wait.lends_s = min(wait.booked_s, now_s), verdict.lends_s
+        wait.is_near, wait.is_promised = verdict.is_near, verdict.is_promised
+    elif not is_placed:
+        wait.give_up_place()
 
 
 def _gpu_agents(model: Model, wait: Wait, placed: Iterable[Booking]) -> set[str]:

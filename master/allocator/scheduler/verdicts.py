@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 
 from master.allocator.scheduler.calendar import Booking
@@ -29,6 +30,8 @@ class Verdict:
         is_small: Whether no running or waiting task is smaller than the booked task.
         is_near: Whether `future` is near enough to keep resources idle.
         is_promised: Whether time limits guarantee `future`, and nothing may overtake it.
+        lends_s: The new value of `Wait.lends_s`.
+        is_exposed: Whether the work may not book, because it would be preempted once it started.
         ahead: Another request's future booking, on agents that these tasks could use.
     """
 
@@ -48,11 +51,13 @@ class Verdict:
     is_small: bool = False
     is_near: bool = False
     is_promised: bool = False
+    lends_s: float = math.inf
+    is_exposed: bool = False
     ahead: Booking | None = None
 
     def block_like(self, same: Verdict) -> None:
         """Copy the reasons for waiting from the verdict of an equivalent blocked request."""
         self.obstacle, self.obstacle_at = same.obstacle, same.obstacle_at
         self.is_entitled, self.refusals = same.is_entitled, same.refusals
-        self.could_borrow = same.could_borrow
+        self.could_borrow, self.is_exposed = same.could_borrow, same.is_exposed
         self.ahead = same.future or same.ahead

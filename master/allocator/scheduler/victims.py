@@ -473,7 +473,9 @@ class Search:
         if right is None or (costs := costs_of(model, unit, site, self._victim_policy)) is None:
             return None
         harm = -1 if right.cause is Cause.IDLE else harm_of(model, unit)
-        tier = (not unit.noticed_for, right.is_last_resort, harm, *terms.order)
+        # Preemptible tasks may use what is guaranteed or reserved, so they give it back first.
+        is_spared = right.cause in (Cause.GUARANTEE, Cause.RESERVATION) and not unit.is_preemptible
+        tier = (not unit.noticed_for, is_spared, right.is_last_resort, harm, *terms.order)
         return Choice(unit, right.cause, Price(tier, *costs))
 
     def _is_worth_starting_with(self, unit: Unit) -> bool:

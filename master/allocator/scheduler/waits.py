@@ -65,6 +65,7 @@ class Wait:
         is_small: Whether no running task was smaller than the booked task. See `future`.
         is_near: Whether the booked start is near enough to keep resources idle. See `future`.
         is_promised: Whether time limits guarantee the booked start, and nothing may overtake it.
+        lends_s: Preemptible tasks that start after this time yield to the booked task.
         ready_s: Since when booked resources have been ready for the framework to use.
         lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
@@ -93,6 +94,7 @@ class Wait:
     is_small: bool = False
     is_near: bool = False
     is_promised: bool = False
+    lends_s: float = math.inf
     ready_s: float = math.inf
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
@@ -168,8 +170,8 @@ class Wait:
         started = max(covered - self.covered, 0 if self.is_guess else self.count - count, 0)
         if started and not need.gang:
             self.paid = max(self.freeing, self.paid - started)
-            self.booked_s = self.ready_s = math.inf
-            self.is_near = self.is_promised = False
+            self.ready_s = math.inf
+            self.give_up_place()
         if started or (need.count != self.need.count and not self.is_guess):
             self.lapsed_until_s = -math.inf
         self.has_grown |= count > self.count and not self.is_guess
@@ -180,7 +182,11 @@ class Wait:
         """Give up the bookings, and exclude these tasks from scheduling for LAPSE_S."""
         self.lapsed_until_s = now_s + LAPSE_S
         self.paid, self.freeing, self.agents = 0, 0, ()
-        self.booked_s = self.ready_s = self.entitled_s = math.inf
+        self.ready_s = self.entitled_s = math.inf
+        self.give_up_place()
+
+    def give_up_place(self) -> None:
+        self.booked_s = self.lends_s = math.inf
         self.is_near = self.is_promised = False
 
 
@@ -271,7 +277,7 @@ class Waits:
             if (*wait.contender.pair, wait.need.name) == owner:
                 wait.booked_s, wait.is_promised = place.booked_s, place.is_promised
                 wait.agents, wait.is_near = place.agent_ids, bool(place.agent_ids)
-                wait.is_small = False
+                wait.is_small, wait.lends_s = False, place.lends_s
                 return
 
     def claimed(self, contender: Contender, need_name: str, amounts: Quantities) -> None:

@@ -26,6 +26,7 @@ class Load(NamedTuple):
     role: str
     amounts: Quantities
     until_s: float
+    is_preemptible: bool = False
 
 
 def is_for(window: Window, role: str) -> bool:
@@ -36,13 +37,18 @@ def amounts_of(window: Window, agent: AgentRow) -> Quantities:
     return window.resources.scalars or agent.total.unreserved.scalars
 
 
-def in_the_way(agent: AgentRow, role: str, ends_s: float, now_s: float) -> list[Window]:
+def in_the_way(
+    agent: AgentRow, role: str, ends_s: float, now_s: float, *, is_guest: bool = False
+) -> list[Window]:
     """Return the maintenance and other roles' reservations that block a task ending at `ends_s`.
 
-    `ends_s` is infinite for a task without a time limit.
+    `ends_s` is infinite for a task without a time limit. No reservation blocks a guest, which is a
+    preemptible task that may use whatever is idle.
     """
 
     def is_reached(window: Window) -> bool:
+        if is_guest and window.role:
+            return False
         if ends_s < math.inf:
             return ends_s > window.start_s
         return bool(window.role) and now_s >= min(window.closed_s, window.start_s)
@@ -89,7 +95,8 @@ def kept_by(
         together = [each for each in windows if each.start_s <= time_s < each.end_s]
         lacking = unused(agent, together, loads, time_s)
         for load in loads if all(each.role for each in together) else ():
-            if load.until_s <= time_s:
+            is_guest = load.is_preemptible and not any(is_for(w, load.role) for w in together)
+            if is_guest or load.until_s <= time_s:
                 lacking = subtract(lacking, load.amounts)
         kept.update({name: max(milli, kept.get(name, 0)) for name, milli in lacking.items()})
     return kept

@@ -147,7 +147,10 @@ def _why_no_room(
             kept = "what is free is kept for the free GPUs of its agents (gpu-only)"
             return f"{wanted}, and {kept}; {_GPU_REMEDY}"
     ends_s = math.inf if need.max_task_s is None else now.monotonic_s + need.max_task_s
-    reached = {a.agent_id: in_the_way(a, need.role, ends_s, now.monotonic_s) for a in agents}
+    reached = {
+        a.agent_id: in_the_way(a, need.role, ends_s, now.monotonic_s, is_guest=need.preemptible)
+        for a in agents
+    }
     left = {a.agent_id: _beside(a, reached[a.agent_id], free[a.agent_id]) for a in agents}
     if _room(need, agents, left) >= count:
         return ""

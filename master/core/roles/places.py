@@ -35,12 +35,18 @@ def read(record: reg.Places, offset_s: float = 0.0) -> list[Place]:
     """Decode the stored places. `offset_s` converts a Unix time. Raises InvalidValue."""
     places = []
     for entry in record.entries:
-        if not math.isfinite(entry.booked_at):
-            raise InvalidValue("entries.booked_at", entry.booked_at, "must be a finite number")
-        owner = entry.framework_id, entry.role, entry.need
-        places.append(
-            Place(*owner, entry.booked_at + offset_s, entry.is_promised, tuple(entry.agent_ids))
+        if not math.isfinite(entry.booked_at) or math.isnan(entry.lends_at):
+            raise InvalidValue("entries", entry.need, "has an invalid time")
+        place = Place(
+            entry.framework_id,
+            entry.role,
+            entry.need,
+            entry.booked_at + offset_s,
+            entry.is_promised,
+            tuple(entry.agent_ids),
+            entry.lends_at + offset_s,
         )
+        places.append(place)
     return places
 
 
@@ -123,13 +129,14 @@ def store(c: Cluster, _: str, now: Now) -> None:
     places = c.places.all()
     if places == c.places.stored:
         return
-    record = reg.Places()
+    record, offset_s = reg.Places(), now.wall_s - now.monotonic_s
     for place in places:
         record.entries.add(
             framework_id=place.framework_id,
             role=place.role,
             need=place.need,
-            booked_at=place.booked_s + now.wall_s - now.monotonic_s,
+            booked_at=place.booked_s + offset_s,
+            lends_at=place.lends_s + offset_s,
             is_promised=place.is_promised,
             agent_ids=place.agent_ids,
         )

@@ -159,8 +159,8 @@ def test_reservation_starts_although_its_cpus_are_the_headroom_of_an_idle_guaran
 
 
 def test_other_roles_share_what_an_idle_reservation_leaves():
-    h = cluster(SIZE)
-    hog(h, "a0", SLOT, 4)
+    h = cluster(SIZE, fair_share_wait_s=0.0)
+    hog(h, "a0", SLOT, 4, cost=None)
     reserve(h, text="cpus:4", in_s=0.0)
     h.framework("f")
     wants(h, 4)
