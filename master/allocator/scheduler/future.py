@@ -157,7 +157,8 @@ class Booker:
         # A small task gives its place to a user who holds less, unless there can be no such user.
         is_lowest = not (model.policy.roster.past or any(self._held_by_user(wait).values()))
         is_firm = wait.is_promised or is_lowest or not verdict.is_small
-        verdict.is_promised = first.is_certain and is_firm
+        is_clear = not any(self._runs_into_window(wait, each) for each in search.bookings)
+        verdict.is_promised = first.is_certain and is_firm and is_clear
         self._lend(wait, verdict, search.bookings)
         if is_reviewed:
             change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
@@ -177,6 +178,17 @@ class Booker:
             for booking in search.bookings:
                 booking.kept, booking.charged, booking.slack = {}, {}, {}
         model.book(search.bookings)
+
+    def _runs_into_window(self, wait: Wait, booking: Booking) -> bool:
+        """Return whether the booked start meets a reservation or maintenance that one now misses.
+
+        The search allows only for what is in the way of a task that starts now.
+        """
+        model, start_s = self._model, booking.start_s
+        site, ends_s = model.site(booking.agent_id), start_s + (wait.need.max_task_s or math.inf)
+        role, guest = wait.contender.role, model.is_guest(wait)
+        met = windows.in_the_way(site.agent, role, ends_s, start_s, is_guest=guest)
+        return not set(met) <= set(model.in_the_way(wait, site))
 
     def _lend(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> None:
         """Open the bookings to preemptible tasks, once those can be told from earlier tasks.

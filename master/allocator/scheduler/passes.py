@@ -188,7 +188,7 @@ class Pass:
     def _booked_in_order(self) -> list[Wait]:
         """Return the work that keeps a later start, and the work that is about to launch."""
         holders = [each for each in self._policy.waits if each.keeps_booking]
-        holders.sort(key=attrgetter("booked_s", "turn"))
+        holders.sort(key=attrgetter("booked_s"))
         # Only the last bookings can be given up, so that no task falls behind a later booking.
         while holders and self._returns_to_order(holders[-1]):
             holders.pop()

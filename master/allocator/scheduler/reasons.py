@@ -194,7 +194,7 @@ def _start(done: Pass, verdict: Verdict, booking: Booking) -> str:
         return "it is next in line, and starts when tasks without a time limit have ended"
     left = format_duration(max(1.0, booking.start_s - done.model.now_s))
     if not verdict.is_promised:
-        return f"it is next in line, and starts within {left} unless a user who holds less comes"
+        return f"it is next in line, and is expected to start in {left}"
     return f"it is next in line, and starts in at most {left}, by the time limits of running tasks"
 
 

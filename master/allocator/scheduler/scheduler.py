@@ -52,6 +52,8 @@ _MANY_AGENTS: Final = 100
 # Above this many waiting tasks, always run the scheduling pass. Checking whether all tasks fit
 # without one would cost as much as the pass itself.
 _MAX_ROOMY_TASKS: Final = 500
+# The bookings of one pass are dated this far apart, so that their times alone give their order.
+_TURN_S: Final = 1e-4
 _PLACED: Final = (State.READY, State.FREEING)
 
 
@@ -372,9 +374,11 @@ class Scheduler:
 
 def _remember_place(wait: Wait, verdict: Verdict, now_s: float, *, is_placed: bool) -> None:
     if verdict.future is not None:
-        wait.turn, wait.is_small = verdict.turn, verdict.is_small
+        wait.is_small = verdict.is_small
     if verdict.keeps_booking:
-        wait.booked_s, wait.lends_s = min(wait.booked_s, now_s), verdict.lends_s
+        if not wait.keeps_booking:
+            wait.booked_s = now_s + verdict.turn * _TURN_S
+        wait.lends_s = verdict.lends_s
         wait.is_near, wait.is_promised = verdict.is_near, verdict.is_promised
     elif not is_placed:
         wait.give_up_place()

@@ -61,7 +61,6 @@ class Wait:
         deficit: How far the free resources fell short of the unmet guarantees before the
             preemption or loan. The `paid` or borrowing tasks may start despite this shortfall.
         booked_s: When a future start was booked. The value is kept until a task starts.
-        turn: The position of that booking in the last pass, which breaks ties in `booked_s`.
         is_small: Whether no running task was smaller than the booked task. See `future`.
         is_near: Whether the booked start is near enough to keep resources idle. See `future`.
         is_promised: Whether time limits guarantee the booked start, and nothing may overtake it.
@@ -71,6 +70,7 @@ class Wait:
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of the last bookings. They are tried first, to keep bookings stable.
         gpu_agents: The agents on which the `paid` tasks replace GPU tasks.
+        total: The waiting tasks of all of the framework's needs with this name and task size.
         behind: The names of equivalent needs that are queued behind this one and not examined.
     """
 
@@ -90,7 +90,6 @@ class Wait:
     borrowing: int = 0
     deficit: Quantities = field(default_factory=dict)
     booked_s: float = math.inf
-    turn: int = 0
     is_small: bool = False
     is_near: bool = False
     is_promised: bool = False
@@ -100,6 +99,7 @@ class Wait:
     away_s: float = math.inf
     agents: Collection[str] = ()
     gpu_agents: Collection[str] = ()
+    total: int = 0
     behind: Sequence[str] = ()
 
     @property
@@ -165,9 +165,14 @@ class Wait:
         is_own = (task.framework_id, task.role) == self.contender.pair
         return is_own and task.unit.need in ("", self.need.name)
 
-    def update(self, need: Need, count: int, covered: int) -> None:
+    def update(self, need: Need, count: int, covered: int, total: int, now_s: float) -> None:
         """Update the task counts, and clear the booking state of the tasks that have started."""
-        started = max(covered - self.covered, 0 if self.is_guess else self.count - count, 0)
+        # A framework may move tasks to a second `Need` of the same name while it tries to launch
+        # them. Those tasks still wait, and must not lose their place.
+        gone = 0 if self.is_guess else min(self.count - count, self.total - total)
+        started = max(covered - self.covered, gone, 0)
+        if gone > 0:
+            self.started_s = now_s
         if started and not need.gang:
             self.paid = max(self.freeing, self.paid - started)
             self.ready_s = math.inf
@@ -175,7 +180,7 @@ class Wait:
         if started or (need.count != self.need.count and not self.is_guess):
             self.lapsed_until_s = -math.inf
         self.has_grown |= count > self.count and not self.is_guess
-        self.need, self.count, self.covered = need, count, covered
+        self.need, self.count, self.covered, self.total = need, count, covered, total
         self.paid = min(self.paid, count)
 
     def lapse(self, now_s: float) -> None:
@@ -195,6 +200,7 @@ class _Unmet(NamedTuple):
 
     inputs: tuple[Sequence[Need], Quantities, Mapping[str, int]]
     waiting: list[tuple[Need, int, list[str]]]
+    totals: Counter[tuple[str, Resources]]
 
 
 class Waits:
@@ -243,9 +249,10 @@ class Waits:
             inputs = contender.needs, dict(held), dict(contender.launched)
             found = known.get(contender)
             if found is None or found.inputs != inputs:
-                found = _Unmet(
-                    inputs, _first_waiting(contender.needs, held, _named(contender, view))
-                )
+                waiting = _first_waiting(contender.needs, held, _named(contender, view))
+                found = _Unmet(inputs, waiting, Counter())
+                for need, count, _ in waiting:
+                    found.totals[need.name, need.resources] += count
             self._unmet[contender] = found
             is_away = not (contender.contending or contender.watching)
             for need, count, behind in found.waiting:
@@ -254,8 +261,8 @@ class Waits:
                 if wait is None or now_s > wait.away_s + LAPSE_S:
                     wait, changed = Wait(contender, need, count, 0, now_s), True
                 changed = changed or count != wait.count or is_away != (wait.away_s < math.inf)
-                wait.started_s = now_s if count < wait.count else wait.started_s
-                wait.update(need, count, need.count - count)
+                total = found.totals[need.name, need.resources]
+                wait.update(need, count, need.count - count, total, now_s)
                 wait.behind = behind
                 wait.away_s = min(wait.away_s, now_s) if is_away else math.inf
                 wait.has_grown &= contender not in self.declined
@@ -263,7 +270,7 @@ class Waits:
         for contender, (need, launched) in guesses.items():
             key = self._key(contender, need)
             wait = before.pop(key, None) or Wait(contender, need, 0, launched, now_s, True, False)
-            wait.update(need, need.count, launched)
+            wait.update(need, need.count, launched, need.count, now_s)
             self._waits[key] = wait
         self.declined.clear()
         while self.restored:

@@ -3,6 +3,7 @@
 import pytest
 
 from master.allocator.scheduler.calendar import State
+from mesos_py.allocation import Window
 from tests.kit.master.revocable import cluster, hog, holder, need, victims
 
 HOUR_S = 3600.0
@@ -121,6 +122,25 @@ def test_small_task_is_promised_a_start_only_if_no_user_can_hold_less(holds, is_
     h.fill("f", "a0", "cpus:1", holds, cost=None, limit_s=2 * HOUR_S)
     h.round()
     assert queue(h)[0].is_certain == is_certain
+
+
+def test_no_start_is_promised_for_a_time_at_which_the_task_would_run_into_maintenance():
+    h = cluster("cpus:4")
+    hog(h, "a0", "cpus:1", 1, cost=None, ran_s=0.0, limit_s=HOUR_S)
+    h.change_agent("a0", windows=(Window("", "", h.now_s + 1.5 * HOUR_S, h.now_s + 9 * HOUR_S),))
+    waiting(h, "wide", need("cpus:4", max_task_s=HOUR_S))
+    assert not queue(h)[0].is_certain
+
+
+def test_work_keeps_its_place_while_its_framework_declares_it_in_two_parts():
+    h = cluster("cpus:4")
+    hog(h, "a0", "cpus:1", 1, cost=None, limit_s=HOUR_S)
+    waiting(h, "wide", need("cpus:4", 2, name="job"))
+    places = h.allocator.places()
+    h.change_framework("wide", needs=(need("cpus:4", name="job"),) * 2)
+    later(h, 0.1)
+    assert len(places) == 1
+    assert h.allocator.places() == places
 
 
 def test_preemptible_work_beyond_its_share_books_nothing():
