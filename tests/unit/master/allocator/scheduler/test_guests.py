@@ -125,8 +125,8 @@ def test_other_work_uses_the_unreserved_part_of_an_agent_beside_guests():
 
 def test_preemptible_work_stays_within_its_limit_and_out_of_maintenance():
     h = guaranteed()
-    h.rule("*", limit={"cpus": 2000})
-    assert len(run(h, "f", 4, preemptible=True)) == 2
+    h.rule("lab", limit={"cpus": 2000})
+    assert len(run(h, "f", 4, preemptible=True, role="lab")) == 2
     h = cluster(AGENT)
     h.change_agent("a0", windows=(Window("", "", h.now_s + 60, math.inf),))
     h.framework("f", needs=(need(SLOT, preemptible=True, max_task_s=HOUR_S),))
