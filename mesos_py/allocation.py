@@ -77,8 +77,8 @@ class AgentRow:
         why_inactive: Human-readable reason when `active` is false.
         reachable: Whether the agent responds to the master.
         windows: The agent's advance reservations and maintenance. Some may have ended.
-        evacuate_s: While a drain waits for services to move, the time from which their successors
-            may preempt batch work. Otherwise infinity.
+        evacuate_s: A finite number while a drain waits for services to move, and otherwise
+            infinity. The drain with the earliest deadline has the lowest number.
     """
 
     agent_id: str

@@ -32,6 +32,7 @@ from mesos_py.errors import (
     NotFound,
     NotLeader,
     Unavailable,
+    UnsupportedProtocol,
 )
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
@@ -55,6 +56,7 @@ from mesos_py.v1.transfer_pb2 import (
     RelayRequest,
     UploadChunk,
 )
+from mesos_py.version import is_older
 
 if TYPE_CHECKING:
     from mesos_py.resources import Resources
@@ -481,7 +483,7 @@ class OperatorClient(leader_client.LeaderClient):
         mark_gone: bool = False,
         deadline_s: float | None = None,
     ) -> None:
-        """Stop offering an agent and kill all of its tasks.
+        """Stop offering an agent, and empty it of tasks.
 
         Returns once the request is stored. Poll `agents` to see when draining is complete.
 
@@ -489,19 +491,35 @@ class OperatorClient(leader_client.LeaderClient):
             agent_id: Id of the agent.
             max_grace_s: Cap on kill grace periods, also used for tasks that have none.
             mark_gone: Remove the agent permanently once it is drained.
-            deadline_s: How long services may take to move their instances before any task is
-                killed. By default, tasks are killed at once.
+            deadline_s: How long batch tasks may run on, and services may take to move, before any
+                task is killed. `math.inf` waits without a deadline, as `mesos-py drain` does. By
+                default, tasks are killed at once, as in Mesos.
+
+        Raises:
+            UnsupportedProtocol: The master is too old to let batch tasks run until the deadline.
         """
+        if deadline_s:
+            self._require_waiting_drains()
         call = pb.Call(type=pb.Call.DRAIN_AGENT)
         call.drain_agent.agent_id.value = agent_id
         call.drain_agent.mark_gone = mark_gone
-        if deadline_s is not None:
+        if deadline_s == math.inf:
+            call.drain_agent.no_deadline = True
+        elif deadline_s is not None:
             call.drain_agent.deadline.FromNanoseconds(_nanoseconds("deadline_s", deadline_s))
         if max_grace_s is not None:
             call.drain_agent.max_grace_period.FromNanoseconds(
                 _nanoseconds("max_grace_s", max_grace_s)
             )
         self.execute(call)
+
+    def _require_waiting_drains(self) -> None:
+        # An older master would accept the request, and kill batch tasks long before the deadline.
+        if is_older(version := self.version().version, "0.6"):
+            raise UnsupportedProtocol(
+                f"the master runs {version}, whose drains kill batch work before the deadline; "
+                "upgrade it, or run `mesos-py deactivate`, let the work end and drain with --force"
+            )
 
     def deactivate_agent(self, agent_id: str) -> None:
         """Stop offering an agent's resources. Its tasks keep running."""

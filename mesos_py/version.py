@@ -12,13 +12,18 @@ OLDEST_PEER: Final = "0.5"
 
 
 def is_too_old(version: str) -> bool:
-    """Return whether a peer that reports this version is older than `OLDEST_PEER`.
+    """Return whether a peer that reports this version is older than `OLDEST_PEER`."""
+    return is_older(version, OLDEST_PEER)
+
+
+def is_older(version: str, release: str) -> bool:
+    """Return whether a peer that reports this version is older than a release, such as "0.6".
 
     Every release reports a version that starts with two numbers. Other text comes from a program
     that only imitates a daemon, such as a benchmark, and is accepted.
     """
     series = _series(version)
-    return len(series) == 2 and series < _series(OLDEST_PEER)
+    return len(series) == 2 and series < _series(release)
 
 
 def _series(version: str) -> tuple[int, ...]:

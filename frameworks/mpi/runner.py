@@ -192,6 +192,7 @@ class Runner:
                         self._client.reconcile_tasks(live, until_answered=True)
                     case Event.UPDATE if self._attempt is not None:
                         self._check_digest(event.update.status)
+                        self._show_warning(event.update.status)
                         self._attempt.status(event.update.status)
                     case Event.CELL:
                         await self._on_cell()
@@ -536,6 +537,10 @@ class Runner:
 
     def _is_waiting(self) -> bool:
         return self._attempt is None
+
+    def _show_warning(self, status: TaskStatus) -> None:
+        if status.warning:
+            self._info(f"warning: task {status.task_id.value}: {status.warning}")
 
     def _info(self, text: str) -> None:
         if not self._settings.quiet:

@@ -47,7 +47,15 @@ from master.core.offers import (
     resource_operations,
     revocation,
 )
-from master.core.roles import guarantees, needs, past_usage, places, plans, policies
+from master.core.roles import (
+    guarantees,
+    holder_warnings,
+    needs,
+    past_usage,
+    places,
+    plans,
+    policies,
+)
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Agent, Task
@@ -409,6 +417,7 @@ class Master:
         inverse_offers.send_pending(c, now)
         needs.send_updates(c)
         watch.queue_outlooks(c)
+        holder_warnings.schedule_review(c, now)
         guarantees.schedule_push(c, now)
         if c.plans.allocator is not None:
             plans.update_pause(c, now)
@@ -442,6 +451,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "revoke": revocation.on_deadline,
     "loan": loans.on_timer,
     "leftovers": leftovers.review,
+    "holders": holder_warnings.review,
     "calendar": reservations.review,
     "usage": past_usage.sample,
     "usage-store": past_usage.store,

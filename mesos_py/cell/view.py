@@ -59,7 +59,8 @@ class CellAgent(NamedTuple):
         tasks: The tasks on the agent, if requested with `watch_cell(tasks=True)`.
         network: The latest network usage that the agent reported, or None if it reports none.
         drain_deadline_s: The Unix time at which a drain kills the agent's tasks, or None unless
-            the agent is being drained with a deadline.
+            the agent is in a drain that waits for tasks. A drain without a deadline has a time in
+            the year 2262.
     """
 
     id: str

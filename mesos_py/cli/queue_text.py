@@ -1,4 +1,4 @@
-"""Convert the master's queue to JSON rows and sentences, for `queue`, `explain` and `doctor`."""
+"""Convert the master's queue to JSON rows and sentences, for `queue` and other commands."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from mesos_py.base.consumption import utilization
+from mesos_py.model.drains import is_deadline
 from mesos_py.model.task_devices import MEASURED, devices_of
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.model.task_units import GANG_LABEL
@@ -61,6 +62,7 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "active": agent.active,
         "deactivated": agent.deactivated,
         "drain": _drain(agent),
+        "drain_deadline": _drain_deadline(agent),
         "problems": {each.check: each.message for each in agent.problems},
         "devices": [_device(each) for each in agent.devices],
         "version": agent.version,
@@ -105,6 +107,11 @@ def _policy(agent: pb.Response.GetAgents.Agent) -> Json | None:
         "current": agent.security_policy_current,
         "problem": status.problem or None,
     }
+
+
+def _drain_deadline(agent: pb.Response.GetAgents.Agent) -> float | None:
+    deadline_s = agent.drain_info.deadline.nanoseconds / 1e9
+    return deadline_s if deadline_s and is_deadline(deadline_s) else None
 
 
 def _drain(agent: pb.Response.GetAgents.Agent) -> str | None:

@@ -54,7 +54,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "security": "Manage certificates, tokens and the access policy.",
     },
     "Maintenance": {
-        "drain": "Move services off an agent and kill its other tasks.",
+        "drain": "Move services off an agent and wait for its batch work.",
         "deactivate": "Stop offering the resources of an agent.",
         "reactivate": "Resume offers for a deactivated or drained agent.",
         "gone": "Mark an agent as permanently gone.",

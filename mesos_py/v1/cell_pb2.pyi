@@ -158,7 +158,7 @@ class Update(_message.Message):
 
         @_builtins.property
         def drain_deadline(self) -> _types_pb2.TimeInfo:
-            """Set while the agent is being drained with a deadline."""
+            """While the agent is being drained: `DrainInfo.deadline`."""
 
         def __init__(
             self,

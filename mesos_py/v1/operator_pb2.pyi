@@ -743,15 +743,19 @@ class Call(_message.Message):
         MAX_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
         MARK_GONE_FIELD_NUMBER: _builtins.int
         DEADLINE_FIELD_NUMBER: _builtins.int
+        NO_DEADLINE_FIELD_NUMBER: _builtins.int
         mark_gone: _builtins.bool
+        no_deadline: _builtins.bool
+        """Wait for batch tasks and services for as long as they need. Excludes `deadline`."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
         def max_grace_period(self) -> _duration_pb2.Duration: ...
         @_builtins.property
         def deadline(self) -> _duration_pb2.Duration:
-            """How long services may take to move their instances before any task is killed. If unset,
-            all tasks are killed at once, and a machine in the maintenance schedule is refused.
+            """How long batch tasks may run on, and services may take to move, before any task is killed.
+            With neither this field nor `no_deadline`, all tasks are killed at once, and a machine in the
+            maintenance schedule is refused.
             """
 
         def __init__(
@@ -761,14 +765,20 @@ class Call(_message.Message):
             max_grace_period: _duration_pb2.Duration | None = ...,
             mark_gone: _builtins.bool | None = ...,
             deadline: _duration_pb2.Duration | None = ...,
+            no_deadline: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "_no_deadline", b"_no_deadline", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period", "no_deadline", b"no_deadline"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone", "_no_deadline", b"_no_deadline", "agent_id", b"agent_id", "deadline", b"deadline", "mark_gone", b"mark_gone", "max_grace_period", b"max_grace_period", "no_deadline", b"no_deadline"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__mark_gone: _TypeAlias = _typing.Literal["mark_gone"]  # noqa: Y015
         _WhichOneofArgType__mark_gone: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone"]  # noqa: Y015
+        _WhichOneofReturnType__no_deadline: _TypeAlias = _typing.Literal["no_deadline"]  # noqa: Y015
+        _WhichOneofArgType__no_deadline: _TypeAlias = _typing.Literal["_no_deadline", b"_no_deadline"]  # noqa: Y015
+        @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__mark_gone) -> _WhichOneofReturnType__mark_gone | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__no_deadline) -> _WhichOneofReturnType__no_deadline | None: ...
 
     @_typing.final
     class DeactivateAgent(_message.Message):
@@ -1237,7 +1247,7 @@ class Response(_message.Message):
             service_instances: _builtins.int
             """How many of `running_tasks` are instances of services."""
             evacuating: _builtins.bool
-            """Whether a drain is waiting for those instances to move, and has killed nothing yet."""
+            """Whether a drain is waiting for tasks to end or move, and has killed nothing yet."""
             @_builtins.property
             def agent_info(self) -> _types_pb2.AgentInfo: ...
             @_builtins.property

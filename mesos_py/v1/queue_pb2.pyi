@@ -254,6 +254,84 @@ class Idle(_message.Message):
 Global___Idle: _TypeAlias = Idle  # noqa: Y015
 
 @_typing.final
+class Blocked(_message.Message):
+    """A user who holds nothing, and has waited for 12 hours or more behind a user above their share."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class UserLimitEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.float
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    USER_FIELD_NUMBER: _builtins.int
+    SINCE_TIME_FIELD_NUMBER: _builtins.int
+    HOLDER_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
+    RESOURCE_FIELD_NUMBER: _builtins.int
+    HELD_FIELD_NUMBER: _builtins.int
+    SHARE_FIELD_NUMBER: _builtins.int
+    USER_LIMIT_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """A name is unset if the caller may not see it."""
+    since_time: _builtins.float
+    holder: _builtins.str
+    role: _builtins.str
+    resource: _builtins.str
+    """The resource that `user` lacks, how much of it `holder` holds, and the holder's share of it."""
+    held: _builtins.float
+    share: _builtins.float
+    @_builtins.property
+    def user_limit(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+        """With `role`: a limit for each user of the role that would keep the holder to that share."""
+
+    def __init__(
+        self,
+        *,
+        user: _builtins.str | None = ...,
+        since_time: _builtins.float = ...,
+        holder: _builtins.str | None = ...,
+        role: _builtins.str | None = ...,
+        resource: _builtins.str = ...,
+        held: _builtins.float = ...,
+        share: _builtins.float = ...,
+        user_limit: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_holder", b"_holder", "_role", b"_role", "_user", b"_user", "holder", b"holder", "role", b"role", "user", b"user"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_holder", b"_holder", "_role", b"_role", "_user", b"_user", "held", b"held", "holder", b"holder", "resource", b"resource", "role", b"role", "share", b"share", "since_time", b"since_time", "user", b"user", "user_limit", b"user_limit"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__holder: _TypeAlias = _typing.Literal["holder"]  # noqa: Y015
+    _WhichOneofArgType__holder: _TypeAlias = _typing.Literal["_holder", b"_holder"]  # noqa: Y015
+    _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
+    _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
+    _WhichOneofReturnType__user: _TypeAlias = _typing.Literal["user"]  # noqa: Y015
+    _WhichOneofArgType__user: _TypeAlias = _typing.Literal["_user", b"_user"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__holder) -> _WhichOneofReturnType__holder | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__user) -> _WhichOneofReturnType__user | None: ...
+
+Global___Blocked: _TypeAlias = Blocked  # noqa: Y015
+
+@_typing.final
 class Period(_message.Message):
     """An advance reservation or, without a name, maintenance."""
 
@@ -398,6 +476,7 @@ class Queue(_message.Message):
     GAPS_FIELD_NUMBER: _builtins.int
     GPUS_FIELD_NUMBER: _builtins.int
     UNLISTED_GPUS_FIELD_NUMBER: _builtins.int
+    BLOCKED_FIELD_NUMBER: _builtins.int
     time: _builtins.float
     restricted: _builtins.bool
     """Whether the policy keeps the caller from seeing the work of some users."""
@@ -426,6 +505,8 @@ class Queue(_message.Message):
     def gpus(self) -> _containers.RepeatedCompositeFieldContainer[Global___Gpu]:
         """Sorted by host and index. `unlisted_gpus` counts the GPUs beyond the first 4,096."""
 
+    @_builtins.property
+    def blocked(self) -> _containers.RepeatedCompositeFieldContainer[Global___Blocked]: ...
     def __init__(
         self,
         *,
@@ -439,10 +520,11 @@ class Queue(_message.Message):
         gaps: _abc.Iterable[_builtins.str] | None = ...,
         gpus: _abc.Iterable[Global___Gpu] | None = ...,
         unlisted_gpus: _builtins.int = ...,
+        blocked: _abc.Iterable[Global___Blocked] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["calendar", b"calendar", "entries", b"entries", "free", b"free", "gaps", b"gaps", "gpus", b"gpus", "restricted", b"restricted", "shares", b"shares", "time", b"time", "total", b"total", "unlisted_gpus", b"unlisted_gpus"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "calendar", b"calendar", "entries", b"entries", "free", b"free", "gaps", b"gaps", "gpus", b"gpus", "restricted", b"restricted", "shares", b"shares", "time", b"time", "total", b"total", "unlisted_gpus", b"unlisted_gpus"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3246,6 +3246,8 @@ class TaskStatus(_message.Message):
     MACHINE_DOWN_FIELD_NUMBER: _builtins.int
     TOTAL_USAGE_FIELD_NUMBER: _builtins.int
     IDLE_GPUS_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
+    BLOCKING_SINCE_TIME_FIELD_NUMBER: _builtins.int
     OUTPUTS_WARNING_FIELD_NUMBER: _builtins.int
     FAILED_PROBES_FIELD_NUMBER: _builtins.int
     SIDECAR_DOWN_FIELD_NUMBER: _builtins.int
@@ -3275,6 +3277,14 @@ class TaskStatus(_message.Message):
     """How the task's sidecars last exited, if any had to be restarted."""
     machine_down: _builtins.bool
     """With REASON_AGENT_REMOVED: set if the agent's machine was taken down for maintenance."""
+    warning: _builtins.str
+    """Set by the master on a single TASK_RUNNING update: a sentence for the task's owner, such as the
+    deadline of a drain that will stop the task.
+    """
+    blocking_since_time: _builtins.float
+    """Set if `warning` says that the owner's work keeps another user waiting: the Unix time at which
+    that wait began.
+    """
     outputs_warning: _builtins.str
     """In the final update of a task with `outputs`: why the agent may remove them early."""
     failed_probes: _builtins.int
@@ -3341,14 +3351,18 @@ class TaskStatus(_message.Message):
         machine_down: _builtins.bool | None = ...,
         total_usage: Global___TotalUsage | None = ...,
         idle_gpus: Global___IdleGpus | None = ...,
+        warning: _builtins.str | None = ...,
+        blocking_since_time: _builtins.float | None = ...,
         outputs_warning: _builtins.str | None = ...,
         failed_probes: _builtins.int | None = ...,
         sidecar_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__blocking_since_time: _TypeAlias = _typing.Literal["blocking_since_time"]  # noqa: Y015
+    _WhichOneofArgType__blocking_since_time: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time"]  # noqa: Y015
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
     _WhichOneofReturnType__extended_limit_seconds: _TypeAlias = _typing.Literal["extended_limit_seconds"]  # noqa: Y015
@@ -3383,6 +3397,10 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__uuid: _TypeAlias = _typing.Literal["_uuid", b"_uuid"]  # noqa: Y015
     _WhichOneofReturnType__wait_reason: _TypeAlias = _typing.Literal["wait_reason"]  # noqa: Y015
     _WhichOneofArgType__wait_reason: _TypeAlias = _typing.Literal["_wait_reason", b"_wait_reason"]  # noqa: Y015
+    _WhichOneofReturnType__warning: _TypeAlias = _typing.Literal["warning"]  # noqa: Y015
+    _WhichOneofArgType__warning: _TypeAlias = _typing.Literal["_warning", b"_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__blocking_since_time) -> _WhichOneofReturnType__blocking_since_time | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__data) -> _WhichOneofReturnType__data | None: ...
     @_typing.overload
@@ -3417,6 +3435,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__uuid) -> _WhichOneofReturnType__uuid | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__wait_reason) -> _WhichOneofReturnType__wait_reason | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__warning) -> _WhichOneofReturnType__warning | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 
@@ -5562,7 +5582,7 @@ class InverseOffer(_message.Message):
     REVOCATION_FIELD_NUMBER: _builtins.int
     DRAINING_FIELD_NUMBER: _builtins.int
     draining: _builtins.bool
-    """Set if the agent is being drained, and `unavailability` starts at the drain's deadline. The
+    """Set if the agent is being drained, and `unavailability` starts at `DrainInfo.deadline`. The
     master waits for the framework's service instances to end, unless the framework declines.
     """
     @_builtins.property
@@ -5677,8 +5697,8 @@ class DrainInfo(_message.Message):
     def config(self) -> Global___DrainConfig: ...
     @_builtins.property
     def deadline(self) -> Global___TimeInfo:
-        """Until when the master waits for services to move their instances, before it has the agent
-        kill all tasks. Unset if the drain was requested without a deadline.
+        """Until when the master waits for tasks to end or move, before it has the agent kill all tasks.
+        2^63 - 1 nanoseconds if it waits without a deadline. Unset if it does not wait, as in Mesos.
         """
 
     def __init__(

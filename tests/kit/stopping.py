@@ -141,7 +141,7 @@ class StoppingContract:
         host.delete_jobs()
 
         task = host.start("drained")
-        host.cli("drain", "a")
+        host.cli("drain", "a", "--force")
         assert host.output_at_end(task) == STOPPED
 
     @pytest.mark.extended

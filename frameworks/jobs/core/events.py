@@ -129,6 +129,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
         s.log(job, f"instance {attempt.index}: {shortened(status.message, MAX_MESSAGE)}")
     _set_message(attempt, status)
+    if status.HasField("blocking_since_time"):
+        notifications.on_blocking(s, job, status.warning, status.blocking_since_time)
     if status.HasField("idle_gpus"):
         notifications.on_idle(s, job, attempt, status.idle_gpus)
     health.on_status(s, job, attempt, status)
@@ -296,8 +298,9 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
             deadline_s = offers[agent_id].unavailability.start.nanoseconds / 1e9
             notifications.on_drain(s, job, attempt, deadline_s)
             s.journal.seal()
-            # The user of a shell needs time to save work.
-            accepts[agent_id] |= job.spec.task.has_terminal
+            # A batch job that a service waits for is labelled as a service, so the master would not
+            # wait for that job if this framework declined.
+            accepts[agent_id] |= job.type == BATCH
         if evictions.needs_notice(job, attempt) if is_drain else is_movable(job):
             accepts[agent_id] |= is_drain
             job.vacating = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -43,9 +44,11 @@ class MaintenanceCalls:
             config.max_grace_period.nanoseconds = grace_ns
         agent_id = _require_id(request.agent_id)
         c = self._shell.core.cluster
-        deadline_s = None
+        deadline_s = math.inf if request.no_deadline else None
         if request.HasField("deadline"):
             deadline_s = request.deadline.seconds + request.deadline.nanos / _NS
+            if request.no_deadline:
+                raise InvalidValue("no_deadline", True, "cannot be combined with a deadline")
         return await self._once_stored(
             "drain",
             agent_id,

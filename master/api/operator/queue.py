@@ -10,6 +10,7 @@ from master.api.runtime.shell import Shell
 from master.core.queue import work
 from master.core.queue.gpus import GpuListing
 from master.core.queue.listing import Listing
+from master.core.roles import blocking
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import MesosPyError
 from mesos_py.model.queued_jobs import QueuedJob
@@ -43,6 +44,8 @@ class QueueCalls:
         response = op.Response(type=op.Response.GET_QUEUE, get_queue=listing.overview())
         found = work.by_end(running) + waiting
         response.get_queue.entries.extend(filter(None, await sliced(listing.entry, found, SLICE_S)))
+        blocked = blocking.find(c, [each.queued for each in waiting if each.queued], now)
+        response.get_queue.blocked.extend(filter(None, map(listing.blocked, blocked)))
         gpus = GpuListing(c, listing, found)
         for some in await sliced(gpus.of, gpus.agents, SLICE_S):
             response.get_queue.gpus.extend(some)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -13,9 +14,10 @@ from master.console.pages.names import amounts
 from master.console.paging import SMALL_LIST, Json, Listing, Query
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
-from master.core.tasks.services import service_instances
+from master.core.tasks.services import batch_tasks, service_instances
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import NotFound
+from mesos_py.model.drains import deadline_of
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
@@ -106,8 +108,20 @@ def _cell_size(c: Cluster) -> int:
 def _evacuation(c: Cluster, agent: Agent) -> Json | None:
     if agent.drain is None or not agent.evacuating:
         return None
-    deadline_s = agent.drain.deadline.nanoseconds / 1e9
-    return {"instances": len(service_instances(c, agent)), "deadline": deadline_s}
+    deadline_s = deadline_of(agent.drain)
+    return {
+        "instances": len(service_instances(c, agent)),
+        "batch_tasks": len(batch_tasks(c, agent)),
+        "deadline": deadline_s if deadline_s < math.inf else None,
+    }
+
+
+def _owners(query: Query, agent: Agent) -> list[str]:
+    """Return the users whose tasks run on the agent, as far as the caller may view the tasks."""
+    c = query.cluster
+    tasks = (*service_instances(c, agent), *batch_tasks(c, agent))
+    owned = ((c.frameworks[task.framework_id], task) for task in tasks)
+    return sorted({c.user_of(each) for each, task in owned if query.view.task(each, task)})
 
 
 def _row(c: Cluster, agent: Agent) -> Json:
@@ -192,6 +206,7 @@ async def agent(query: Query) -> Json:
         "address": f"{found.info.hostname}:{found.info.port}",
         "revision": revisions.of_agent(found.deactivated, found.drain),
         "version": found.version,
+        "owners": _owners(query, found),
         "attributes": {**host.texts, **{name: f"{v:g}" for name, v in host.numbers.items()}},
         "domain": "/".join(filter(None, (host.region, host.zone))),
         "resources": wording.resources_text(

@@ -1,13 +1,14 @@
 """Deactivate, drain and reactivate agents.
 
 A request takes effect once it is durable. Offers are then rescinded, and a draining agent is
-notified immediately and after each registration. A drain with a deadline first lets services leave;
-see `evacuation`. Requests are validated against the latest registry state, including pending
+notified immediately and after each registration. A drain normally waits for tasks to end or move
+first; see `evacuation`. Requests are validated against the latest registry state, including pending
 writes.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Final
 
@@ -18,6 +19,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.model.drains import NO_DEADLINE_NS
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
@@ -52,15 +54,16 @@ def drain(
 ) -> None:
     """Stop offering an agent's resources and kill its tasks.
 
-    With `deadline_s`, services first get that many seconds to move their instances. A repeated
-    request replaces the configuration and the deadline. A disconnected agent is notified when it
-    re-registers. Raises NotFound, InvalidValue, or Conflict if the agent does not support draining,
-    or if there is no deadline and its machine is in the maintenance schedule.
+    With `deadline_s`, which may be infinite, tasks first get that many seconds to end or move.
+    Without it they are killed at once, as in Mesos. A repeated request replaces the configuration
+    and the deadline. A disconnected agent is notified when it re-registers. Raises NotFound,
+    InvalidValue, or Conflict if `deadline_s` is None and the agent's machine is in the maintenance
+    schedule.
     """
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
-    if deadline_s is not None and not 0 <= deadline_s <= MAX_DEADLINE_S:
+    if deadline_s is not None and not (0 <= deadline_s <= MAX_DEADLINE_S or deadline_s == math.inf):
         raise InvalidValue("deadline", f"{deadline_s:.12g} s", "must be between 0 and 365 days")
     info = require_record(c, agent_id).info
     if deadline_s is None and c.latest_machines.of(info) is not None:
@@ -69,7 +72,9 @@ def drain(
     def mutate(record: reg.Agent) -> None:
         record.deactivated = True
         record.drain_info.CopyFrom(pb.DrainInfo(state=pb.DRAINING, config=config))
-        if deadline_s is not None:
+        if deadline_s == math.inf:
+            record.drain_info.deadline.nanoseconds = NO_DEADLINE_NS
+        elif deadline_s is not None:
             record.drain_info.deadline.nanoseconds = int((now.wall_s + deadline_s) * 1e9)
 
     c.counters["agents_drain_ordered"] += 1
@@ -79,7 +84,7 @@ def drain(
 
 
 def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
-    """Resume offers for a deactivated or drained agent, or cancel a drain that waits for services.
+    """Resume offers for a deactivated or drained agent, or cancel a drain that is still waiting.
 
     Raises NotFound, or Conflict if the agent is active, is killing its tasks or is not registered.
     """
@@ -146,6 +151,7 @@ def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> N
     if was_evacuating or agent.evacuating:
         # Discard earlier inverse offers and responses, which refer to the previous deadline.
         inverse_offers.forget_agent(c, agent.agent_id)
+        agent.drain_warned = frozenset()
     if agent.deactivated:
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
     c.publish_agent(agent, now)
@@ -164,12 +170,15 @@ def _sync_drain_state(c: Cluster, agent: Agent) -> None:
 
 
 def review_evacuation(c: Cluster, agent: Agent, now: Now) -> None:
-    """Tell a draining agent to kill its tasks once services have moved or the deadline passes."""
+    """Tell a draining agent to kill what is left once the wait is over or the deadline passes."""
     # Wait for any pending registry write, which may cancel the drain. This check runs again once
     # the write is durable.
     if not agent.evacuating or agent.agent_id in c.pending_agent_changes:
         return
     if left_s := evacuation.remaining_s(c, agent, now):
+        if agent.unreachable is not None:
+            return  # The check runs again when the agent registers.
+        evacuation.warn_owners(c, agent, now)
         evacuation.cap_grace_periods(c, agent)
         # Send inverse offers to any frameworks that have subscribed since the last check.
         c.inverse.agents.add(agent.agent_id)

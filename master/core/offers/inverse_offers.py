@@ -13,7 +13,7 @@ from master.core.offers import revocation
 from master.core.offers.offer_lifecycle import refuse_seconds
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, InverseFilter, InverseOffer
-from master.core.tasks.services import awaited_by_drain
+from master.core.tasks.services import service_instances
 from mesos_py.base.clock import Now
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.resources import Resources
@@ -65,9 +65,10 @@ def _notified_of_drain(c: Cluster, agent: Agent) -> set[str]:
     """Return the IDs of the frameworks that get notice while an agent's drain is waiting."""
     if not agent.evacuating:
         return set()
-    # The job scheduler also warns the owners of batch jobs, for which the drain does not wait.
+    # Other frameworks with only batch tasks are not asked, because many schedulers react to an
+    # inverse offer by killing their tasks. The job scheduler just warns the owners.
     with_jobs = {each for each, _ in agent.tasks if JOB_FRAMEWORK_ID.fullmatch(each)}
-    return with_jobs | {task.framework_id for task in awaited_by_drain(c, agent)}
+    return with_jobs | {task.framework_id for task in service_instances(c, agent)}
 
 
 def _sweep(c: Cluster) -> None:

@@ -15,6 +15,7 @@ from typing import Final
 from master.allocator.quantities import add
 from master.core import explain
 from master.core.queue.work import Work
+from master.core.roles.blocking import Blocking
 from master.core.state.calendar import times
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure, without_quoted
@@ -29,9 +30,9 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import Caller
-from mesos_py.v1.queue_pb2 import Entry, Idle, Period, Queue
+from mesos_py.v1.queue_pb2 import Blocked, Entry, Idle, Period, Queue
 
-# A booking is reported once it has kept resources idle for this long.
+# A booking is shown once it has kept resources idle for this long.
 LONG_IDLE_S: Final = 3600.0
 # A task without a time limit is expected to run for as long again. That says nothing about a task
 # that has just started, so shorter estimates are not shown.
@@ -104,6 +105,27 @@ class Listing:
         if "gpus" in amounts:
             self._add_gpu_use(entry, work.tasks)
         return entry
+
+    def blocked(self, found: Blocking) -> Blocked | None:
+        """Describe a long wait, or return None if the caller may see neither of its users."""
+        user, holder = map(self._visible_user, (found.waiting, found.holding))
+        if user is None and holder is None:
+            return None
+        shows_role = holder is not None and self._disclosure.role(found.role)
+        return Blocked(
+            user=user,
+            since_time=found.since_wall_s,
+            holder=holder,
+            role=found.role if shows_role else None,
+            resource=found.resource,
+            held=found.held / MILLI,
+            share=found.share / MILLI,
+            user_limit=_amounts(found.user_limit) if shows_role else None,
+        )
+
+    def _visible_user(self, framework: Framework) -> str | None:
+        is_visible = self._is_public or self._may_view(effective_user(framework.info.user), None)
+        return self._c.user_of(framework) if is_visible else None
 
     def _add_gpu_use(self, entry: Entry, tasks: Sequence[Task]) -> None:
         used: list[int] = []

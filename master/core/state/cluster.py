@@ -400,7 +400,7 @@ class Cluster:
             why,
             reachable,
             windows,
-            agent.halfway_s(now),
+            agent.evacuate_s,
         )
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
         self.count_gpu_agent(agent.agent_id, "gpus" in agent.total.plain.scalars, now)

@@ -426,6 +426,8 @@ class Framework:
     # The ID predates this term, so the framework may have tasks on agents that have not
     # re-registered. Kills of such tasks wait in `early_kills`.
     predates_term: bool = False
+    # Whether its user has been told of keeping another user waiting, for as long as that lasts.
+    warned_as_holder: bool = False
     early_kills: dict[str, pb.KillPolicy | None] = field(default_factory=dict)
     partition_aware: bool = False
     suppressed: frozenset[str] = frozenset()
@@ -612,8 +614,8 @@ class Agent:
     unavailability: pb.Unavailability | None = None
     # Whether the agent is known to be in drain mode, in which it drops new tasks.
     drain_sent: bool = False
-    # The drain's deadline in nanoseconds, and the result of `halfway_s` for that deadline.
-    drain_halfway: tuple[int, float] = (0, math.inf)
+    # The framework and task IDs of the tasks whose owners have been told the drain's deadline.
+    drain_warned: frozenset[tuple[str, str]] = frozenset()
     # The latest report since the agent last registered.
     network: pb.NetworkUsage | None = None
     # The version and status of the policy that the agent enforces, or None if it reports none.
@@ -664,20 +666,16 @@ class Agent:
 
     @property
     def evacuating(self) -> bool:
-        """Whether a drain is waiting for services to move, and has killed nothing yet."""
+        """Whether a drain is waiting for tasks to end or move, and has killed nothing yet."""
         has_deadline = self.drain is not None and self.drain.HasField("deadline")
         return has_deadline and self.draining and not self.drain_sent
 
-    def halfway_s(self, now: Now) -> float:
-        """Return when half of the time to a drain's deadline has passed, or infinity.
-
-        The time counts from when this master first saw the deadline.
-        """
+    @property
+    def evacuate_s(self) -> float:
+        """The stored deadline of a drain that is waiting, as a Unix time, or else infinity."""
         if self.drain is None or not self.evacuating:
             return math.inf
-        if (deadline_ns := self.drain.deadline.nanoseconds) != self.drain_halfway[0]:
-            self.drain_halfway = deadline_ns, now.monotonic_s + (deadline_ns / 1e9 - now.wall_s) / 2
-        return self.drain_halfway[1]
+        return self.drain.deadline.nanoseconds / 1e9
 
     @property
     def why_inactive(self) -> str:

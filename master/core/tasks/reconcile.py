@@ -89,8 +89,24 @@ def send_running(c: Cluster, framework: Framework, task: Task, text: str, now: N
     The update repeats the latest health and container status. Nothing is sent before the agent's
     own TASK_RUNNING update, because that update will include the change.
     """
+    if task.state == task.reported_state == TASK_RUNNING:
+        master_updates.send(c, framework, _running_status(task, text, now))
+
+
+def send_warning(
+    c: Cluster, task: Task, text: str, now: Now, *, blocking_since_s: float | None = None
+) -> bool:
+    """Send a warning for the owner of a running task. Return False if that is not possible yet."""
     if not task.state == task.reported_state == TASK_RUNNING:
-        return
+        return False
+    status = _running_status(task, text, now)
+    status.warning = text
+    if blocking_since_s is not None:
+        status.blocking_since_time = blocking_since_s
+    return master_updates.send(c, c.frameworks[task.framework_id], status)
+
+
+def _running_status(task: Task, text: str, now: Now) -> pb.TaskStatus:
     status = pb.TaskStatus(
         task_id=pb.TaskID(value=task.task_id),
         agent_id=pb.AgentID(value=task.agent_id),
@@ -106,7 +122,7 @@ def send_running(c: Cluster, framework: Framework, task: Task, text: str, now: N
             if earlier.HasField(name):
                 getattr(status, name).CopyFrom(getattr(earlier, name))
     master_updates.annotate(status, task, now)
-    master_updates.send(c, framework, status)
+    return status
 
 
 def resend_terminal_state(c: Cluster, framework: Framework, task: Task, now: Now) -> None:

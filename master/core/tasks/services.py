@@ -1,10 +1,9 @@
-"""Find the tasks that their frameworks have labelled as instances of services, or as shells."""
+"""Divide the tasks of an agent into instances of services and batch tasks."""
 
 from __future__ import annotations
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Task
-from mesos_py.model.streams import is_attachable
 from mesos_py.model.task_states import is_terminal
 
 
@@ -13,13 +12,9 @@ def service_instances(c: Cluster, agent: Agent) -> list[Task]:
     return [task for task in _live_tasks(c, agent) if task.unit.service]
 
 
-def awaited_by_drain(c: Cluster, agent: Agent) -> list[Task]:
-    """Return the agent's service instances and shells, for which a drain waits."""
-    return [
-        task
-        for task in _live_tasks(c, agent)
-        if task.unit.service or (task.extras is not None and is_attachable(task.extras.labels))
-    ]
+def batch_tasks(c: Cluster, agent: Agent) -> list[Task]:
+    """Return the agent's other tasks that have not ended, which include shells and workers."""
+    return [task for task in _live_tasks(c, agent) if not task.unit.service]
 
 
 def _live_tasks(c: Cluster, agent: Agent) -> list[Task]:

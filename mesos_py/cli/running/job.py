@@ -218,7 +218,7 @@ class Heard:
         delay_s: If non-zero, the caller must call `Job.release` after this delay.
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
-        pause_changed: The task began or stopped lending its CPUs, or has idle GPUs. See `text`.
+        pause_changed: The task began or stopped lending its CPUs, or has a warning. See `text`.
         conflict: A message about the first task whose image digest differs from the job's digest.
     """
 
@@ -588,6 +588,7 @@ class Job:
             instance.ran = True
         ran = instance.ran
         pause_text = self._track_pause(instance, status) or self._track_idleness(instance, status)
+        pause_text = status.warning or pause_text
         instance.wait_reason, conflict = status.wait_reason, self._track_digest(status)
         if status.state not in TERMINAL:
             text = f"out of memory: {status.message}" if oom else short_name(status.state)

@@ -178,12 +178,15 @@ def test_maintenance_uses_no_retry_of_run(tmp_path, how):
         with run(cluster, "--retry", "1", command) as process:
             assert process.stdout.readline() == b"up\n"
             if how == "drain":
-                assert cluster.cli("drain", "127.0.0.2").code == 0
+                assert cluster.cli("drain", "127.0.0.2", "--deadline", "2s").code == 0
             elif how == "down":
                 cluster.cli("maintenance", "schedule", "--machine", "127.0.0.2", "--start", "+1h")
-                assert cluster.cli("maintenance", "start", "127.0.0.2").code == 0
+                assert (
+                    cluster.cli("maintenance", "start", "127.0.0.2", "--deadline", "2s").code == 0
+                )
             else:
                 agent.stop()
             cluster.start_agent("b")
             out, err = process.communicate(timeout=LIMIT_S)
     assert (process.returncode, out) == (0, b"0\n"), err
+    assert (b"is being drained, and stops it at" in err) == (how != "stop")

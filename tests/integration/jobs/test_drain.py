@@ -60,7 +60,9 @@ def test_drain_and_maintenance_start_lose_no_request(tmp_path):
         try:
             cluster.wait_until(lambda: users.answers["a"])
             drain = cluster.cli("drain", "a", "--wait")
-            assert (drain.code, "(2 of web)" in drain.err) == (0, True), drain
+            assert (drain.code, "2 service instances to move: web of" in drain.err) == (0, True), (
+                drain
+            )
             assert [each["host"] for each in endpoints(client)] == ["b", "b"]
 
             assert cluster.cli("reactivate", "a").code == 0

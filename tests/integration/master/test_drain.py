@@ -147,7 +147,7 @@ def test_drain_continues_after_a_master_restart(cluster, framework, tmp_path):
 def test_drain_command_with_wait_blocks_until_the_agent_is_drained(cluster, framework, tmp_path):
     cluster.start_agent("a")
     run_stubborn(framework, tmp_path)
-    argv = [*MESOS_PY, "drain", "a", "--grace", "1h", "--wait"]
+    argv = [*MESOS_PY, "drain", "a", "--force", "--grace", "1h", "--wait"]
     env = environment(cluster.address)
     with subprocess.Popen(argv, env=env, stderr=subprocess.PIPE, text=True) as command:
         assert command.stderr is not None

@@ -90,7 +90,7 @@ def test_maintenance_start_returns_only_after_the_tasks_have_exited(cluster, fra
     cluster.wait_until((tmp_path / "up").exists)
     cluster.operator.update_maintenance_schedule(Schedule(windows=[window("a")]))
 
-    assert cluster.cli("maintenance", "start", "a").code == 0
+    assert cluster.cli("maintenance", "start", "a", "--deadline", "1s").code == 0
 
     assert (tmp_path / "saved").exists()
     killed = framework.status(running.task_id.value, TASK_KILLED)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from frameworks.jobs.core.control import attempts
-from frameworks.jobs.core.spec.job import SERVICE, SYSTEM
+from frameworks.jobs.core.spec.job import BATCH, SERVICE, SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Drain, Job, short_name
 from frameworks.jobs.core.state.room import down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
@@ -100,22 +100,31 @@ def _leave_drained_agent(s: State, job: Job, attempt: Attempt, deadline_s: float
     if not attempt.ready or _must_withdraw(s, job, attempt, deadline_s):
         attempts.stop(s, job, attempt, DRAINED)
     elif job.type == SYSTEM:
-        # Stop system jobs last, because services on the agent may depend on a system job, such as a
-        # proxy.
-        services = (each for each in s.jobs.values() if each.type == SERVICE)
-        if any(a.agent_id == attempt.agent_id for each in services for a in each.attempts.values()):
+        # Stop system jobs last, because other work on the agent may depend on a system job, such as
+        # a proxy.
+        if _runs_on(s, attempt.agent_id, SERVICE, BATCH):
             s.wake(job, s.now_s + MARGIN_S)
         else:
             attempts.stop(s, job, attempt, DRAINED)
 
 
+def _runs_on(s: State, agent_id: str, *types: str) -> bool:
+    jobs = (each for each in s.jobs.values() if each.type in types)
+    return any(a.agent_id == agent_id for each in jobs for a in each.attempts.values())
+
+
 def is_still_needed(s: State, job: Job, attempt: Attempt) -> bool:
-    """Return whether a drained instance that cannot move must first let other services move.
+    """Return whether a drained instance that cannot move must first let other work leave.
+
+    While batch jobs run on the agent, stopping the instance would only lengthen its outage.
 
     A service that needs this instance, such as the client of a database, could not start elsewhere
     once the instance has stopped. Clients can use a host name without declaring it, so all of the
     owner's services count. If the answer is yes, set a timer to ask again.
     """
+    if attempt.ready and _runs_on(s, attempt.agent_id, BATCH):
+        s.wake(job, s.now_s + MARGIN_S)
+        return True
     if not (attempt.ready and attempt.ports):
         return False
     declared = s.referrers.get(short_name(job.name), {})

@@ -11,11 +11,13 @@ from typing import Final
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.control import notification_texts as texts
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.outbox import Notification
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import InvalidValue, shortened
+from mesos_py.model.drains import is_deadline
 from mesos_py.notifications import channels
 from mesos_py.security.logins.names import account_of
 from mesos_py.v1.types_pb2 import IdleGpus
@@ -63,11 +65,36 @@ def on_preemption(s: State, job: Job, attempt: Attempt, what: str, reason: str) 
 
 
 def on_drain(s: State, job: Job, attempt: Attempt, deadline_s: float) -> None:
-    """Report a drain, unless the drain waits for the task's time limit."""
-    if attempt.overdue_s + job.spec.kill_grace_s > deadline_s:
-        on_preemption(s, job, attempt, "is about to be preempted", "its agent is being drained")
-        text = f"About to be stopped, by {texts.moment(deadline_s)}: its agent is being drained"
-        attempt.notice = text, s.now.wall_s + _DRAIN_NOTICE_S
+    """Report a drain's deadline once, even without `notify`, if the deadline may stop a task."""
+    ends_s = attempt.overdue_s + job.spec.kill_grace_s
+    if not is_deadline(deadline_s) or ends_s <= deadline_s:
+        return
+    moment = texts.moment(deadline_s)
+    text = f"Will be stopped at {moment}: its agent is being drained"
+    attempt.notice = text, s.now.wall_s + _DRAIN_NOTICE_S
+    # A service moves by itself. The event includes the deadline, so that a new one is reported too.
+    is_wanted = job.type == BATCH and bool(s.outbox.channels)
+    if is_wanted and _mark(s, job, attempt, f"drain {deadline_s:.0f}", -math.inf):
+        detail = "Reason: its agent is being drained, and that is the operator's deadline"
+        _warn(s, job, attempt, f"will be stopped at {moment}", detail)
+
+
+def on_blocking(s: State, job: Job, text: str, since_s: float) -> None:
+    """Report that an owner's work keeps another user waiting, even without `notify`.
+
+    One message covers all of the owner's jobs. Each of them records the report, so that a new
+    leader does not repeat it for a wait that began, at `since_s`, before the report.
+    """
+    owner = job.current.owner or job.current.user
+    jobs = [each for each in s.jobs.values() if (each.current.owner or each.current.user) == owner]
+    reports = filter(None, ((each.notified or {}).get("blocking") for each in jobs))
+    if not s.outbox.channels or any(since_s <= reported_s for reported_s, _ in reports):
+        return
+    for each in (each for each in jobs if each.attempts):
+        each.notified = (each.notified or {}) | {"blocking": [s.now.wall_s, 0.0]}
+        s.save(each)
+    run = next((job.runs[a.run] for a in job.attempts.values() if a.run in job.runs), None)
+    _post(s, job, run, "keeps another user waiting", [text], is_warning=True)
 
 
 def on_idle(s: State, job: Job, attempt: Attempt, idle: IdleGpus) -> None:

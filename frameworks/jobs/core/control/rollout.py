@@ -4,6 +4,9 @@ An instance is *late* if it is still on a drained agent halfway to the deadline.
 would risk an outage, so its replacement starts regardless of `surge`, and with the version that is
 known to work. A `surge` of 0 is still respected, because it can mean that two copies of an index
 must never run at once.
+
+A drain without a deadline stops a ready instance only if the instance can start elsewhere. Such a
+drain may last for days, and the operator has not asked for an outage.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from frameworks.jobs.core.state.room import Room, down_s, drain_deadline_s
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates import inputs
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.drains import is_deadline
 from mesos_py.resources.usable import usable
 
 NO_AGENT: Final = "no agent that matches the new version is large enough for it"
@@ -206,8 +210,11 @@ class Rollout:
         # at once.
         may_stop = available > max(self._min_available, min(1, limit))
         for each in sorted(moving, key=lambda each: (each.ready, self._down_s(each))):
+            if not is_movable(self._job) and not self._has_deadline(each):
+                self._wait(each.index, "cannot move, so it runs until the drain gets a deadline")
+                continue
             if not is_movable(self._job) and evictions.is_still_needed(self._s, self._job, each):
-                self._wait(each.index, "stops for the drain once the other services have moved")
+                self._wait(each.index, "stops for the drain once the other work has left")
                 continue
             slot = Slot(each.index, up_until_s=self._down_s(each), leaves=each.agent_id)
             if (may_stop or not each.ready) and self._gains_from_stop(
@@ -226,9 +233,9 @@ class Rollout:
         self, version: Version, slot: Slot, attempt: Attempt, available: int
     ) -> bool:
         """Return whether an instance that must move should stop before its replacement starts."""
-        # Do not delay an agent drain by waiting for capacity elsewhere. Stop the instance now if
-        # other instances are available, or if the instance cannot move to another agent anyway.
-        if self._is_drained(attempt) and (available > 1 or not is_movable(self._job)):
+        # Do not delay a drain with a deadline by waiting for capacity elsewhere. Stop the instance
+        # now if other instances are available, or if it cannot move to another agent anyway.
+        if self._has_deadline(attempt) and (available > 1 or not is_movable(self._job)):
             return True
         return self._has_room(self._s, self._job, version, slot, attempt)
 
@@ -286,6 +293,12 @@ class Rollout:
         if self._room is None or self._job.type != SERVICE:
             return False
         return drain_deadline_s(self._room.view.agents.get(attempt.agent_id)) < math.inf
+
+    def _has_deadline(self, attempt: Attempt) -> bool:
+        """Return whether a drain will stop the attempt even if the attempt has nowhere to go."""
+        if self._room is None or not self._is_drained(attempt):
+            return False
+        return is_deadline(drain_deadline_s(self._room.view.agents.get(attempt.agent_id)))
 
     def _down_s(self, attempt: Attempt) -> float:
         """Return when maintenance starts on the attempt's agent.

@@ -25,7 +25,7 @@ def down_s(agent: CellAgent | None) -> float:
 
 
 def drain_deadline_s(agent: CellAgent | None) -> float:
-    """Return when a drain kills an agent's tasks, or infinity."""
+    """Return the announced end of an agent's drain, or infinity. See `mesos_py.model.drains`."""
     return math.inf if agent is None or agent.drain_deadline_s is None else agent.drain_deadline_s
 
 

@@ -51,8 +51,8 @@ export interface Agent extends Ref {
   why_inactive: string;
   problems: [check: string, message: string][];
   tasks: number;
-  /** Set while a drain waits for services to move their instances. */
-  evacuation: { instances: number; deadline: number } | null;
+  /** Set while a drain waits for batch tasks to end and for services to move. */
+  evacuation: { instances: number; batch_tasks: number; deadline: number | null } | null;
   total: Amounts;
   allocated: Amounts;
   used: Amounts | null;

@@ -37,12 +37,14 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
     while the agents run different releases. Device resources, such as GPUS, show assigned/total.
     IMAGES lists the image runtimes, if any agent has one.
-    Missing or withheld devices and the problems of unhealthy agents follow the table.
+    Missing or withheld devices, the problems of unhealthy agents, and the work that drains wait for
+    follow the table.
     """
-    from mesos_py.cli import rows
+    from mesos_py.cli import drain_text, rows
     from mesos_py.model.task_devices import describe_problem
 
-    listed = [rows.agent_row(each) for each in client.agents()]
+    agents = client.agents()
+    listed = [rows.agent_row(each) for each in agents]
     listed = [row for row in listed if with_gone or row["state"] != "gone"]
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty="no agents")
     for row in () if as_json else listed:
@@ -52,6 +54,11 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
         ]
         for problem in (*row["problems"].values(), *missing):
             click.echo(output.printable(f"{agent_name(row['hostname'])}: {problem}"), err=True)
+    progress = drain_text.Progress(client)
+    for agent in () if as_json else filter(drain_text.is_waiting, agents):
+        host = agent_name(agent.agent_info.hostname)
+        text = f"{host}: the drain waits for {progress.describe(agent)}"
+        click.echo(output.printable(text), err=True)
 
 
 def columns(listed: Sequence[Row], now: float) -> list[Column]:

@@ -133,7 +133,7 @@ def _lines(queue: Row, show_all: bool) -> Iterator[str]:
             parts[_MAX_SHARES:] = [f"and {len(parts) - _MAX_SHARES} more (--all lists them)"]
         yield f"Shares: {', '.join(parts)}"
     yield from map(_period, queue["calendar"])
-    yield from (f"Warning: {each}" for each in queue_text.idle_bookings(queue))
+    yield from (f"Booked: {each}" for each in queue_text.idle_bookings(queue))
     yield ""
     counts, shown = Counter[tuple[str, str]](), []
     for entry in queue["entries"]:

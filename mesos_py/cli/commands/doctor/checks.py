@@ -8,7 +8,7 @@ from typing import Final
 
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.base.image_tools import install_advice
-from mesos_py.cli.commands.doctor import certificates, logins, registry, tenants, zookeeper
+from mesos_py.cli.commands.doctor import certificates, logins, registry, sharing, tenants, zookeeper
 from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Cluster,
@@ -108,8 +108,8 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
         yield Finding("reachability", "cluster", PROBLEM, f"several leaders: {names}", fix)
     yield Finding("clock", HERE, *_clock(Offset(0, 0), leader.probe.clock))
     yield Finding("version", HERE, *_version(own_version, leader.version))
-    fix = "Ask the owners to end these tasks, or use `mesos-py job hold` on the waiting work."
-    yield from (Finding("queue", "cluster", WARNING, each, fix) for each in cluster.idle_bookings)
+    waits = (sharing.long_wait(each, cluster.queue_time_s) for each in cluster.blocked)
+    yield from (Finding("queue", "cluster", *verdict) for verdict in waits)
     if cluster.policy is not None:
         for verdict in logins.check(
             cluster.policy, cluster.connected_hosts, cluster.work, len(cluster.masters)

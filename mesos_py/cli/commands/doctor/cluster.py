@@ -81,7 +81,7 @@ class Survey:
                 self._prober.may_read_metrics = False
             try:
                 queue = queue_text.fetch(client)
-                found.idle_bookings = queue_text.idle_bookings(queue)
+                found.blocked, found.queue_time_s = queue.get("blocked", ()), queue["time"]
                 found.work = [
                     (e["user"], f"{e['job'] or e['name']} ({e['state']})") for e in queue["entries"]
                 ]

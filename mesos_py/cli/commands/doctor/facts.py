@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election.zookeeper.members import Member
@@ -113,8 +113,9 @@ class Cluster:
     gaps: list[Unknown] = field(default_factory=list)
     # The ZooKeeper servers as this host sees them, if --master is a ZooKeeper URL.
     members: Sequence[Member] = ()
-    # Descriptions of the waiting work for which resources have been kept idle for long.
-    idle_bookings: Sequence[str] = ()
+    # The queue's `blocked` rows, and the master's Unix time when it listed them.
+    blocked: Sequence[Mapping[str, Any]] = ()
+    queue_time_s: float = 0.0
     # The owner and a description of each entry of the queue.
     work: Sequence[tuple[str, str]] = ()
     # The security policy, which only administrators can read.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
@@ -14,9 +15,17 @@ from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, with_master
 from mesos_py.cli.reservation_notes import noting_short
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import Conflict, MasterUnreachable, NotFound, NotLeader, Refused, Unavailable
+from mesos_py.errors import (
+    Conflict,
+    InvalidValue,
+    MasterUnreachable,
+    NotFound,
+    NotLeader,
+    Unavailable,
+)
 
 if TYPE_CHECKING:
+    from mesos_py.cli.drain_text import Progress
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
 
@@ -28,6 +37,9 @@ _MASTER_TIMEOUT_S: Final = 60.0
 @click.command(short_help=SUMMARIES["drain"])
 @click.argument("agent", shell_complete=completers.agents)
 @evacuation.deadline_option
+@click.option(
+    "--no-deadline", is_flag=True, help="Remove the deadline of a drain that is under way."
+)
 @click.option("--force", is_flag=True, help="Kill all tasks now, without waiting for any.")
 @click.option(
     "--grace",
@@ -37,7 +49,7 @@ _MASTER_TIMEOUT_S: Final = 60.0
 )
 @click.option("--mark-gone", is_flag=True, help="Permanently remove the agent once it is drained.")
 @click.option("--wait", is_flag=True, help="Wait until the agent is drained.")
-@click.option("--dry-run", is_flag=True, help="Say what the drain would stop, and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Say what the drain would do, and change nothing.")
 @with_master
 def command(
     client: OperatorClient,
@@ -47,60 +59,79 @@ def command(
     mark_gone: bool,
     wait: bool,
     deadline_s: float | None = None,
+    no_deadline: bool = False,
     force: bool = False,
     dry_run: bool = False,
 ) -> None:
-    """Move services off AGENT (a host name, id or id prefix), then kill its other tasks.
+    """Move services off AGENT (a host name, id or id prefix), and wait for its batch work.
 
     \b
     Examples:
-      mesos-py drain a1 --dry-run
-      mesos-py drain a1 --wait
-      mesos-py drain a1 --deadline 30m
+      mesos-py drain a1 --dry-run      # what runs there, and who owns it
+      mesos-py drain a1 --wait         # until all work has ended or moved
+      mesos-py drain a1 --deadline 3d  # stop what still runs in three days
+      mesos-py drain a1 --force        # stop everything now
 
-    The agent gets no new tasks. Services move within their update policy, and instances that are
-    left at the deadline are stopped. A batch task may finish if its time limit ends before the
-    deadline. A shell gets a warning, and may stay until the deadline. A disconnected agent is
-    drained when it reconnects. Use `mesos-py reactivate` to return a drained agent to service, or
-    to cancel a drain that is still waiting.
+    The agent gets no new tasks. Services move within their update policy. Batch work and shells run
+    on, and so does a service that cannot move, until the deadline if you set one. Repeating the
+    command changes only the options that you give. Use `mesos-py reactivate` to return a drained
+    agent to service, or to cancel a drain that is still waiting.
     """
-    from mesos_py.cli import find
+    from mesos_py.cli import drain_text, find
+    from mesos_py.model.drains import deadline_of
+    from mesos_py.v1.types_pb2 import DRAINING
 
     within_s = evacuation.seconds_allowed(deadline_s, force=force)
+    if no_deadline and within_s < math.inf:
+        raise InvalidValue("--no-deadline", True, "cannot be combined with --deadline or --force")
     found = find.agent_entry(client, agent)
-    if within_s:
-        evacuation.require_supported_master(client)
     agent_id, host = found.agent_info.id.value, agent_name(found.agent_info.hostname)
-    lines = _preview(client, found, within_s)
+    is_repeated = found.drain_info.state == DRAINING
+    keeps_deadline = is_repeated and within_s == math.inf and not no_deadline
+    changes_nothing = keeps_deadline and grace_s is None and not mark_gone
+    if keeps_deadline:
+        within_s = max(0.0, deadline_of(found.drain_info) - time.time())
+    if is_repeated:
+        config = found.drain_info.config
+        mark_gone |= config.mark_gone
+        if grace_s is None and config.HasField("max_grace_period"):
+            grace_s = config.max_grace_period.nanoseconds / 1e9
+    is_killing = is_repeated and found.state == "connected" and not found.evacuating
+    lines = _preview(client, found, 0.0 if is_killing else within_s)
+    if keeps_deadline and 0 < within_s < math.inf:
+        lines.append("the drain under way keeps its deadline; --no-deadline removes it")
     if dry_run:
         for line in lines or ["the drain stops nothing"]:
             click.echo(output.printable(line))
         return
+    if not changes_nothing:
+        with noting_short(client):
+            client.drain_agent(
+                agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s
+            )
     for line in lines:
         click.echo(output.printable(f"note: {line}"), err=True)
-    with noting_short(client):
-        client.drain_agent(agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s)
     click.echo(f"draining agent {agent_id} ({host})")
-    services = evacuation.Services(client)
-    is_killing = found.HasField("drain_info") and not found.evacuating
-    if within_s and found.service_instances and not is_killing:
-        click.echo(output.printable(services.announcement([found], within_s)), err=True)
     if wait:
-        wait_until_clear("drain", lambda: _poll_drain(client, agent_id, services))
+        progress = drain_text.Progress(client)
+        wait_until_clear("drain", lambda: _poll_drain(client, agent_id, progress))
         click.echo(f"drained agent {agent_id} ({host})")
+    elif within_s and found.running_tasks and not is_killing:
+        hint = f"`mesos-py agents` shows what is left, and `mesos-py drain {host} --force` stops it"
+        click.echo(output.printable(f"note: {hint}"), err=True)
 
 
 def _preview(client: OperatorClient, agent: Response.GetAgents.Agent, within_s: float) -> list[str]:
-    from mesos_py.cli import queue_text
     from mesos_py.cli.commands.maintenance.drain_preview import preview
+    from mesos_py.cli.drain_text import read_work
 
+    if agent.state != "connected" and not agent.running_tasks:
+        return [
+            f"the agent is {agent.state}, so the drain applies to the tasks that it returns with"
+        ]
     if not agent.running_tasks:
         return []
-    try:
-        tasks = client.tasks(max_completed=0)
-        entries = queue_text.fetch(client)["entries"]
-    except Refused:  # The caller may lack the right to list tasks.
-        tasks, entries = [], []
+    tasks, entries = read_work(client)
     return list(preview(agent, client.agents(), tasks, within_s, time.time(), entries))
 
 
@@ -129,15 +160,16 @@ def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:
         time.sleep(_POLL_INTERVAL_S)
 
 
-def _poll_drain(client: OperatorClient, agent_id: str, services: evacuation.Services) -> str:
+def _poll_drain(client: OperatorClient, agent_id: str, progress: Progress) -> str:
     """Describe what blocks the agent's drain, or return "" if the drain is complete."""
     for each in client.agents():
         if each.agent_info.id.value == agent_id:
-            return _drain_blocker(each, services)
+            return _drain_blocker(each, progress)
     raise NotFound("agent", agent_id, "left the cluster before it was drained")
 
 
-def _drain_blocker(agent: Response.GetAgents.Agent, services: evacuation.Services) -> str:
+def _drain_blocker(agent: Response.GetAgents.Agent, progress: Progress) -> str:
+    from mesos_py.cli.drain_text import is_waiting
     from mesos_py.v1.types_pb2 import DRAINED
 
     if agent.drain_info.state == DRAINED:
@@ -148,10 +180,8 @@ def _drain_blocker(agent: Response.GetAgents.Agent, services: evacuation.Service
         raise Conflict(f"agent {agent.agent_info.id.value} was reactivated while waiting")
     if agent.state != "connected":
         return f"the agent is {agent.state}; it will be drained when it reconnects"
-    if agent.evacuating and agent.service_instances:
-        return services.progress([agent])
-    if agent.evacuating and agent.running_tasks:
-        return "shells, or tasks whose time limits end before the deadline; --force stops them now"
+    if is_waiting(agent):
+        return progress.describe(agent)
     if agent.running_tasks:
         return f"{agent.running_tasks} task{'s' if agent.running_tasks != 1 else ''} left"
     return "executors are still running or terminal status updates are unacknowledged"

@@ -1,15 +1,13 @@
-"""Say what a drain would stop, before the drain begins."""
+"""Say what a drain would wait for, move and stop, before the drain begins."""
 
 from __future__ import annotations
 
-from collections import Counter
+import math
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
 
-from mesos_py.cli import queue_text
+from mesos_py.cli.drain_text import counted, names
 from mesos_py.cli.output import Row
-from mesos_py.config.types import duration_text
-from mesos_py.model.streams import is_attachable
+from mesos_py.cli.queue_text import span
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.task_units import unit_labels
 from mesos_py.resources import Resources
@@ -17,8 +15,6 @@ from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.resources.overlap import without
 from mesos_py.v1.operator_pb2 import Response
 from mesos_py.v1.types_pb2 import Task
-
-_MAX_NAMED: Final = 10
 
 
 def preview(
@@ -39,48 +35,49 @@ def preview(
     here = [task for task in live if task.agent_id.value == agent_id]
     others = [a for a in agents if a.active and a.agent_info.id.value != agent_id]
     rooms = {each.agent_info.id.value: _Room(each) for each in others}
-    for task in (t for t in live if t.agent_id.value in rooms and unit_labels(t.labels).service):
+    for task in (t for t in live if t.agent_id.value in rooms and not _is_preemptible(t)):
         room = rooms[task.agent_id.value]
-        room.beside_services = without(room.beside_services, _size(task))
-    no_room = (
-        f"finds no room elsewhere, so after {duration_text(within_s / 2)} it preempts the cheapest "
-        "batch work of users above their share, or else of the owner, for"
-    )
-    titles = {(each["framework_id"], each["job"]): queue_text.title(each) for each in entries}
-    owners = {each["framework_id"]: f" of {each['user']}" for each in entries}
-    groups: dict[str, Counter[str]] = {}
+        room.obtainable = without(room.obtainable, _size(task))
+    groups: dict[str, list[Task]] = {}
     for task in here:
-        unit = unit_labels(task.labels)
-        limit_s = task.max_completion_time.nanoseconds / 1e9
-        if unit.service and any(each.disk.HasField("persistence") for each in task.resources):
-            outcome = "cannot move a volume, so until the agent returns it stops"
-        elif (
-            unit.service and within_s and any(r.take(task, preempts=False) for r in rooms.values())
-        ):
-            # The task does not show whether its job has marked a named volume as a cache.
-            is_named = any(e.source.HasField("docker_volume") for e in task.container.volumes)
-            outcome = "stops, or moves if its named volumes are caches," if is_named else "moves"
-        elif unit.service and within_s and any(r.take(task, preempts=True) for r in rooms.values()):
-            outcome = no_room
-        elif limit_s and within_s and task.launched_time + limit_s <= wall_s + within_s:
-            outcome = "waits for the time limit of"
-        elif within_s and is_attachable(task.labels):
-            outcome = f"warns the users of shells, and waits up to {duration_text(within_s)} for"
-        else:
+        if not within_s:
             outcome = "stops"
-        framework_id, name = task.framework_id.value, unit.need or unit.service or task.name
-        title = titles.get((framework_id, name)) or name + owners.get(framework_id, "")
-        groups.setdefault(outcome, Counter())[title] += 1
-    for outcome, counts in groups.items():
-        names = [f"{name} ({_tasks(count)})" for name, count in counts.most_common(_MAX_NAMED)]
-        more = f" and {len(counts) - _MAX_NAMED} more" if len(counts) > _MAX_NAMED else ""
-        yield f"the drain {outcome} {_tasks(counts.total())}: {', '.join(names)}{more}"
+        elif unit_labels(task.labels).service:
+            outcome = _service_outcome(task, list(rooms.values()), within_s)
+        else:
+            outcome = _batch_outcome(task, within_s, wall_s)
+        groups.setdefault(outcome, []).append(task)
+    for outcome, group in groups.items():
+        yield f"the drain {outcome} {counted(len(group))}: {names(group, entries)}"
     if (hidden := agent.running_tasks - len(here)) > 0:
-        yield f"the drain affects {_tasks(hidden)} that you may not view"
+        yield f"the drain affects {counted(hidden)} that you may not view"
 
 
-def _tasks(count: int) -> str:
-    return "1 task" if count == 1 else f"{count} tasks"
+def _batch_outcome(task: Task, within_s: float, wall_s: float) -> str:
+    limit_s = task.max_completion_time.nanoseconds / 1e9
+    if within_s == math.inf:
+        return "waits, without a deadline, for"
+    if limit_s and task.launched_time + limit_s <= wall_s + within_s:
+        return "waits for the time limit of"
+    return f"waits up to {span(within_s)} for, and then stops,"
+
+
+def _service_outcome(task: Task, rooms: Sequence[_Room], within_s: float) -> str:
+    stays = "waits for --deadline or --force to stop" if within_s == math.inf else ""
+    if any(each.disk.HasField("persistence") for each in task.resources):
+        return f"cannot move a volume, so it {stays or 'stops, until the agent returns,'}"
+    if any(each.take(task, preempts=False) for each in rooms):
+        # The task does not show whether its job has marked a named volume as a cache.
+        if any(each.source.HasField("docker_volume") for each in task.container.volumes):
+            return f"{stays or 'stops'}, or moves if its named volumes are caches,"
+        return "moves"
+    if any(each.take(task, preempts=True) for each in rooms):
+        return "preempts preemptible work elsewhere to move"
+    return f"finds no room elsewhere, so it {stays or f'stops within {span(within_s)}'}"
+
+
+def _is_preemptible(task: Task) -> bool:
+    return task.HasField("revocation_cost") and not task.revocation_cost
 
 
 def _size(task: Task) -> Resources:
@@ -88,19 +85,19 @@ def _size(task: Task) -> Resources:
 
 
 class _Room:
-    """What an agent has free, and what it would have free without its batch work."""
+    """What an agent has free, and what it would have free without its preemptible work."""
 
     def __init__(self, agent: Response.GetAgents.Agent) -> None:
         used = [*agent.allocated_resources, *agent.allocated_to_others]
         self._total = Resources.from_proto("total", agent.total_resources).plain
         self._free = without(self._total, Resources.from_proto("used", used).plain)
-        self.beside_services = self._total
+        self.obtainable = self._total
 
     def take(self, task: Task, *, preempts: bool) -> bool:
         """Deduct a service instance if it fits, and return whether it does."""
-        size, room = _size(task), self.beside_services if preempts else self._free
+        size, room = _size(task), self.obtainable if preempts else self._free
         if not (room if "gpus" in size.scalars else surplus_of(self._total, room)).contains(size):
             return False
         self._free = without(self._free, size)
-        self.beside_services = without(self.beside_services, size)
+        self.obtainable = without(self.obtainable, size)
         return True

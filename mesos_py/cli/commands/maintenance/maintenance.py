@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterable
 from typing import IO, TYPE_CHECKING
@@ -136,9 +137,9 @@ def start(
 ) -> None:
     """Mark scheduled machines as down and shut down their agents.
 
-    Agents that still run tasks are first drained, as by `mesos-py drain`, so that services move and
-    other tasks get their grace period. Agents on these machines cannot register until `mesos-py
-    maintenance stop`.
+    If tasks still run, the agents are first drained, as by `mesos-py drain`: services move, and the
+    command waits for batch work, until the deadline if you set one. Agents on these machines cannot
+    register until `mesos-py maintenance stop`.
     """
     from mesos_py.cli.commands.maintenance import windows
 
@@ -146,25 +147,22 @@ def start(
     now = client.maintenance_schedule()
     named = [windows.entry_of(now, text) for text in machines]
     if within_s:
-        evacuation.require_supported_master(client)
         try:
-            _empty_agents(client, named, within_s, deadline_s)
+            _empty_agents(client, named, within_s)
         except Forbidden as error:
-            # Without --deadline, only warn. The permission to take machines down does not
-            # include the permission to drain agents.
-            if deadline_s is not None:
-                raise
-            text = f"mesos-py: warning: not waiting for tasks to end: {error.message}"
-            click.echo(output.printable(text), err=True)
+            # The permission to take machines down does not include the permission to drain agents.
+            error.message += "; tasks still run there, so let them end, or kill them with --force"
+            raise
     client.start_maintenance(named)
     click.echo(f"down: {', '.join(machines)}")
 
 
-def _empty_agents(
-    client: OperatorClient, named: list[MachineID], within_s: float, deadline_s: float | None
-) -> None:
-    """Drain the busy agents on the named machines, and wait until their tasks have exited."""
+def _empty_agents(client: OperatorClient, named: list[MachineID], within_s: float) -> None:
+    """If tasks run on the named machines, drain their agents and wait until the tasks exit."""
+    from mesos_py.cli import drain_text
     from mesos_py.cli.commands.maintenance import drain, windows
+    from mesos_py.model.drains import deadline_of
+    from mesos_py.v1.types_pb2 import DRAINING
 
     def agents() -> list[Response.GetAgents.Agent]:
         return [a for a in client.agents() if any(windows.is_on(m, a.agent_info) for m in named)]
@@ -175,27 +173,37 @@ def _empty_agents(
         return "the agents to register" if any(a.state == "expected" for a in listed) else ""
 
     def blocker() -> str:
-        left = [a for a in agents() if a.agent_info.id.value in drained]
+        left = [a for a in agents() if a.agent_info.id.value in drained and a.state != "gone"]
         if any(not each.HasField("drain_info") for each in left):
             raise Conflict("an agent was reactivated while waiting; no machine was marked as down")
-        if busy := [a for a in left if a.state == "connected" and a.service_instances]:
-            return services.progress(busy)
-        if count := sum(a.running_tasks for a in left if a.state == "connected"):
-            return f"{count} task{'s' * (count > 1)} to exit"
+        connected = [a for a in left if a.state == "connected"]
+        if waiting := [a for a in connected if drain_text.is_waiting(a)]:
+            return " ".join(map(progress.describe, waiting))
+        if count := sum(a.running_tasks for a in connected):
+            return f"{drain_text.counted(count)} to exit"
+        # An agent that restarts or loses its connection during a long wait keeps its tasks.
+        for each in left:
+            is_away = each.state != "connected" and each.agent_info.id.value in busy
+            if (
+                is_away
+                and each.drain_info.state == DRAINING
+                and time.time() < deadline_of(each.drain_info)
+            ):
+                return f"an agent is {each.state} and may still run tasks; --force does not wait"
         return unregistered(left)
 
     drain.wait_until_clear("maintenance start", lambda: unregistered(agents()))
-    found, services = agents(), evacuation.Services(client)
-    found = [each for each in found if each.service_instances or each.running_tasks]
+    found, progress = [a for a in agents() if a.state != "gone"], drain_text.Progress(client)
+    busy = {a.agent_info.id.value for a in found if a.service_instances or a.running_tasks}
+    if not busy:
+        return
+    # Drain the idle agents too, or they would take new work during the wait.
     drained = {each.agent_info.id.value for each in found}
     for each in found:
         # A drain that is under way keeps its options, unless the operator gives a new deadline.
-        if deadline_s is not None or not each.HasField("drain_info"):
+        if within_s < math.inf or not each.HasField("drain_info"):
             client.drain_agent(each.agent_info.id.value, deadline_s=within_s)
-            if each.service_instances:
-                click.echo(output.printable(services.announcement([each], within_s)), err=True)
-    if drained:
-        drain.wait_until_clear("maintenance start", blocker)
+    drain.wait_until_clear("maintenance start", blocker)
 
 
 @command.command(short_help="Return machines to service.")

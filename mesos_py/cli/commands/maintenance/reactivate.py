@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def command(client: OperatorClient, *, agent: str, gpus: tuple[str, ...]) -> int:
     """Resume offers for a deactivated or drained AGENT (a host name, id or id prefix).
 
-    This also cancels a drain that is still waiting for services to move.
+    This also cancels a drain that is still waiting for tasks to end or move.
 
     With --gpu, the agent also forgets the GPU's past errors and failed tasks. The command exits
     with 1 if the GPU stays withheld for a cause that persists.

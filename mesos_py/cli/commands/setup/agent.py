@@ -237,8 +237,8 @@ def _undo(agent: Daemon, *, force: bool) -> None:
     if agent.unit_file.exists() and agent.config_file.exists():
         if not force and _may_have_tasks(agent):
             raise Refused(
-                "tasks may still run on this agent; move them with `mesos-py drain "
-                f"{agent.settings['hostname']}`, or kill them with --force"
+                "tasks may still run on this agent; let them end or move with `mesos-py drain "
+                f"{agent.settings['hostname']} --wait`, or kill them with --force"
             )
         # SIGUSR1 makes the agent stop its tasks gracefully and leave the cluster.
         drop_in = host.root / f"run/systemd/system/{agent.name}.service.d/undo.conf"

@@ -11,7 +11,6 @@ from master.core.queue.listing import Listing
 from master.core.queue.work import Work
 from mesos_py.allocation import Need, Queued
 from mesos_py.cli import queue_text
-from mesos_py.cli.commands.doctor import checks, facts
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.acl_file import dump_acls, parse_acls
@@ -20,7 +19,6 @@ from mesos_py.security.caller import UNRESTRICTED, Caller, Login, Policy
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
 from mesos_py.v1.operator_pb2 import Call
-from mesos_py.version import VERSION
 from tests.kit.denials import caller_without
 from tests.kit.master import calendar
 from tests.kit.master.operator_service import Scene, named
@@ -101,13 +99,11 @@ async def test_reasons_do_not_name_hidden_roles(lab):
     )
 
 
-async def test_doctor_reports_a_long_idle_booking_with_the_tasks_that_it_waits_for(lab):
+async def test_queue_shows_a_long_idle_booking_with_the_tasks_that_it_waits_for(lab):
     queue = await queue_for(lab)
-    texts = queue_text.idle_bookings(queue_text.fetch(SimpleNamespace(queue=lambda: queue)))
 
-    findings = checks.check_cluster(facts.Cluster(idle_bookings=texts), VERSION, 0)
+    [message] = queue_text.idle_bookings(queue_text.fetch(SimpleNamespace(queue=lambda: queue)))
 
-    [message] = [each.message for each in findings if each.check == "queue"]
     assert message.startswith("1 CPU kept idle for 2 h")
     assert message.endswith("waits for task 'private-task' of nobody")
 

@@ -1,10 +1,10 @@
 """What `drain` says before it begins."""
 
+import math
+
 import pytest
 
 from mesos_py.cli.commands.maintenance.drain_preview import preview
-from mesos_py.model.streams import ATTACHABLE
-from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
@@ -19,7 +19,7 @@ def task(name, agent_id, cpus, *, service=False, **fields):
     return made
 
 
-def lines(*tasks, entries=()):
+def lines(*tasks, entries=(), within_s=900):
     agents = [
         op.Response.GetAgents.Agent(
             agent_info={"id": {"value": name}},
@@ -29,15 +29,16 @@ def lines(*tasks, entries=()):
         )
         for name in "ab"
     ]
-    return list(preview(agents[0], agents, tasks, 900, 0, entries))
+    return list(preview(agents[0], agents, tasks, within_s, 0, entries))
 
 
 @pytest.mark.parametrize(
     ("other", "outcome"),
     [
         (task("train", "b", 1), "moves"),
-        (task("train", "b", 2), "finds no room"),
-        (task("db", "b", 2, service=True), "stops"),
+        (task("train", "b", 2, revocation_cost=0), "preempts preemptible work"),
+        (task("train", "b", 2), "finds no room elsewhere, so it stops within 15 min"),
+        (task("db", "b", 2, service=True), "finds no room elsewhere, so it stops within 15 min"),
     ],
 )
 def test_service_moves_preempts_or_stops_depending_on_the_other_agent(other, outcome):
@@ -46,18 +47,20 @@ def test_service_moves_preempts_or_stops_depending_on_the_other_agent(other, out
     assert line.endswith("1 task: web (1 task)")
 
 
-def test_batch_task_is_stopped_unless_its_limit_ends_in_time():
+def test_batch_task_is_stopped_at_the_deadline_unless_its_limit_ends_in_time():
     short = task("short", "a", 1, max_completion_time={"nanoseconds": 600 * 10**9})
     assert lines(task("long", "a", 1), short) == [
-        "the drain stops 1 task: long (1 task)",
+        "the drain waits up to 15 min for, and then stops, 1 task: long (1 task)",
         "the drain waits for the time limit of 1 task: short (1 task)",
     ]
 
 
-def test_shell_is_warned_and_awaited():
-    shell = task("dev", "a", 1, labels={"labels": [{"key": STDIN_LABEL, "value": ATTACHABLE}]})
-    assert lines(shell) == [
-        "the drain warns the users of shells, and waits up to 15m for 1 task: dev (1 task)"
+def test_drain_without_a_deadline_announces_no_stop():
+    tasks = task("train", "a", 1), task("web", "a", 3, service=True), task("full", "b", 8)
+    assert lines(*tasks, within_s=math.inf) == [
+        "the drain waits, without a deadline, for 1 task: train (1 task)",
+        "the drain finds no room elsewhere, so it waits for --deadline or --force to stop 1 task: "
+        "web (1 task)",
     ]
 
 
@@ -74,7 +77,7 @@ def test_preview_names_work_by_the_number_and_user_in_the_queue():
         {"framework_id": "jobs", "job": "sweep-1a", "name": "sweep", "number": 6, "user": "@ann"},
         {"framework_id": "run", "job": None, "name": "train", "number": None, "user": "@bob"},
     ]
-    assert lines(sweep, sweep, attached, entries=entries) == [
+    assert lines(sweep, sweep, attached, entries=entries, within_s=0) == [
         "the drain stops 3 tasks: 6 (sweep) of @ann (2 tasks), train of @bob (1 task)"
     ]
 
@@ -85,5 +88,5 @@ def test_service_with_a_volume_is_not_announced_to_move():
     db.resources[-1].disk.MergeFrom(pb.Resource.DiskInfo(persistence={"id": "db-0"}))
     wiki.container.volumes.add(source={"docker_volume": {"name": "pages"}})
     persistent, named = lines(db, wiki)
-    assert "until the agent returns it stops 1 task: db" in persistent
+    assert "it stops, until the agent returns, 1 task: db" in persistent
     assert named.startswith("the drain stops, or moves if its named volumes are caches, 1 task")

@@ -243,6 +243,7 @@ def test_agent_json_row_contains_all_fields(master, cli):
             "active": True,
             "deactivated": False,
             "drain": None,
+            "drain_deadline": None,
             "problems": {},
             "devices": [],
             "version": VERSION,

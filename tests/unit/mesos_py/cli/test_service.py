@@ -1,11 +1,13 @@
 """The drain, deactivate, reactivate and gone commands, and the agent states in listings."""
 
+import time
 from typing import Any
 
 import pytest
 
 from mesos_py.cli.commands.maintenance import drain
 from mesos_py.errors import Conflict, Unavailable
+from mesos_py.model.drains import NO_DEADLINE_NS
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
 from tests.unit.mesos_py.cli import fake_master as fake
@@ -66,7 +68,31 @@ def test_drain_sends_the_grace_period_and_mark_gone(master, agent, cli):
     assert order.mark_gone
 
 
-@pytest.mark.parametrize(("words", "seconds"), [("", 900), ("--deadline 2m", 120), ("--force", 0)])
+def test_drain_has_no_deadline_by_default(master, agent, cli):
+    assert cli("drain", "host0").code == 0
+    order = master.calls[-1].drain_agent
+    assert (order.no_deadline, order.HasField("deadline")) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("words", "minutes"),
+    [("--grace 1m", 60), ("--deadline 2h", 120), ("--force", 0), ("--no-deadline", None)],
+)
+def test_repeated_drain_changes_only_the_given_options(master, agent, cli, words, minutes):
+    agent.evacuating, agent.drain_info.config.mark_gone = True, True
+    agent.drain_info.state = types_pb2.DRAINING
+    agent.drain_info.deadline.nanoseconds = time.time_ns() + 3600 * 10**9
+    assert "keeps its deadline" in cli("drain", "host0").err
+    assert pb.Call.DRAIN_AGENT not in {call.type for call in master.calls}
+
+    assert cli("drain", "host0", *words.split()).code == 0
+
+    order = master.calls[-1].drain_agent
+    sent = None if order.no_deadline else round(order.deadline.seconds / 60)
+    assert (sent, order.mark_gone) == (minutes, True)
+
+
+@pytest.mark.parametrize(("words", "seconds"), [("--deadline 2m", 120), ("--force", 0)])
 def test_drain_sends_its_deadline(master, agent, cli, words, seconds):
     agent.service_instances = 0
     assert cli("drain", "host0", *words.split()).code == 0
@@ -81,24 +107,38 @@ def test_drain_refuses_a_deadline_together_with_force(master, agent, cli):
 
 
 @pytest.mark.parametrize("command", ["drain", "maintenance start"])
-def test_master_below_the_version_floor_gets_no_deadline(master, agent, cli, command):
-    master.version = "0.0.1"
+@pytest.mark.parametrize("words", ["", "--deadline 3d"])
+def test_master_that_would_kill_batch_work_early_gets_no_drain(master, agent, cli, command, words):
+    master.version, agent.running_tasks = "0.5.0", 1
     master.schedule.windows.add().machine_ids.add(hostname="host0")
-    ended = cli(*command.split(), "host0")
-    assert (ended.code, "runs 0.0.1, but the oldest supported is" in ended.err) == (1, True)
+    ended = cli(*command.split(), "host0", *words.split())
+    assert (ended.code, "runs 0.5.0, whose drains kill batch work" in ended.err) == (1, True)
     assert not any(each.HasField("start_maintenance") for each in master.calls)
     assert not agent.HasField("drain_info")
 
 
-def test_drain_names_the_services_that_it_waits_for(master, agent, looks, cli):
-    agent.service_instances, agent.evacuating = 2, True
+@pytest.mark.parametrize("command", ["drain host0 --wait", "agents"])
+@pytest.mark.parametrize(
+    ("deadline_ns", "ending"),
+    [
+        (NO_DEADLINE_NS, "There is no deadline; `mesos-py drain host0`"),
+        (4 * 10**18, "left at 2096"),
+    ],
+)
+def test_waiting_drain_is_described_with_its_work_and_its_end(
+    master, agent, looks, cli, command, deadline_ns, ending
+):
+    agent.running_tasks, agent.service_instances, agent.evacuating = 3, 2, True
+    agent.drain_info.state, agent.drain_info.deadline.nanoseconds = types_pb2.DRAINING, deadline_ns
     labels = {"labels": [{"key": "mesos_py.service", "value": "shop/web"}]}
     master.tasks += [fake.task("a", labels=labels), fake.task("b", labels=labels), fake.task("c")]
     looks[:] = [lambda: agent.drain_info.CopyFrom(DRAINED)]
-    note, progress = cli("drain", "host0", "--wait").err.splitlines()
-    assert note.startswith("note: 2 service instances (2 of shop/web) may take up to 15m to move")
-    assert "At that deadline, all tasks are stopped" in note
-    assert "waiting: 2 service instances (2 of shop/web) to move or stop by " in progress
+
+    line = cli(*command.split()).err.splitlines()[-1]
+
+    assert "1 batch task to end and 2 service instances to move: shop/web (2 tasks), " in line
+    assert ending in line
+    assert "an instance that cannot move runs on" in line
 
 
 def test_drain_wait_reports_progress_until_the_agent_is_drained(agent, looks, cli):

@@ -34,6 +34,8 @@ type Cell = [
 ];
 
 interface Details extends Agent {
+  /** The users whose tasks run on the agent. */
+  owners: string[];
   revision: string;
   address: string;
   version: string;
@@ -77,14 +79,24 @@ export const agentColumns = (session: Session): Column<Agent>[] => [
 
 function drainNote({ state, tasks, evacuation }: Agent) {
   if (evacuation) {
-    const left = duration(Math.max(0, evacuation.deadline - now()));
-    const instances = plural(evacuation.instances, "service instance");
-    return `Waiting for ${instances} to move. In ${left}, all remaining tasks are stopped.`;
+    const { batch_tasks, instances, deadline } = evacuation;
+    const awaited = [
+      batch_tasks && `${plural(batch_tasks, "batch task")} to end`,
+      instances && `${plural(instances, "service instance")} to move`,
+    ];
+    const ending =
+      deadline === null
+        ? "There is no deadline, so nothing is stopped, not even a service that cannot move."
+        : `In ${duration(Math.max(0, deadline - now()))}, all remaining tasks are stopped.`;
+    return `Waiting for ${awaited.filter(Boolean).join(" and ") || "the agent"}. ${ending}`;
   }
   return state === "draining"
     ? `Waiting for ${plural(tasks, "task")} to end and be acknowledged.`
     : "";
 }
+
+const ownersNote = ({ owners }: Details) =>
+  owners.length ? `Work of ${owners.join(", ")} runs here.` : "";
 
 function seconds(label: string, text: string) {
   if (!/^\d{1,9}$/.test(text.trim()))
@@ -235,7 +247,10 @@ function Actions({ agent }: { agent: Details }) {
   };
   async function drain({ grace = "", deadline = "" }: Record<string, string>) {
     const limit = grace.trim() ? { max_grace_period: seconds("Maximum grace period", grace) } : {};
-    const request = { agent_id, deadline: seconds("Deadline", deadline), ...limit };
+    const end = deadline.trim()
+      ? { deadline: seconds("Deadline", deadline) }
+      : { no_deadline: true };
+    const request = { agent_id, ...end, ...limit };
     await call("DRAIN_AGENT", request, revision);
     return `${agent.name} is draining.`;
   }
@@ -274,10 +289,15 @@ function Actions({ agent }: { agent: Details }) {
           run={drain}
         >
           <p>
-            The agent's resources are no longer offered. Services move their instances, and then
-            what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0 kills at once.
+            The agent's resources are no longer offered. Services move their instances, and batch
+            work runs to its end. {ownersNote(agent)}
           </p>
-          <Field label="Deadline for services in seconds" name="deadline" initial="900" />
+          <p>
+            At a deadline, what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0
+            kills at once.{" "}
+            {agent.evacuation && "These settings replace those of the current drain."}
+          </p>
+          <Field label="Deadline in seconds" name="deadline" hint="default: no deadline" />
           <Field
             label="Maximum grace period in seconds"
             name="grace"
@@ -300,7 +320,9 @@ export function AgentPage() {
           </Header>
           {agent.why_inactive && (
             <Notice>
-              Nothing is offered here: {agent.why_inactive}. {drainNote(agent)}
+              Nothing is offered here: {agent.why_inactive}. {drainNote(agent)}{" "}
+              {agent.evacuation &&
+                `${ownersNote(agent)} To stop the work, drain the agent again with a deadline.`}
             </Notice>
           )}
           {agent.problems.length > 0 && (

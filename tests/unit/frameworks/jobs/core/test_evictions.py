@@ -1,5 +1,7 @@
 """Services during drains, maintenance and revocations. The world checks their availability."""
 
+import math
+
 import pytest
 
 from mesos_py.errors import Conflict
@@ -123,12 +125,16 @@ def test_forced_drain_replaces_instances_during_their_grace_period():
     assert (world.status()["ready"], len(world.alive())) == (3, 6)
 
 
-def test_drain_on_a_full_cluster_preempts_the_owners_batch_work_before_the_deadline():
+def test_drain_on_a_full_cluster_preempts_no_batch_work_that_is_not_preemptible():
     world = deployed()
     world.apply(batch(command="run_s=36000", instances=20))
     world.run_for(120)
+    elsewhere = [each for each in world.alive("work") if each.host.name == "h1"]
 
-    assert drain(world, "h0", deadline_s=200)[1] == 1
+    drain(world, "h0", deadline_s=200)
+
+    assert elsewhere
+    assert not any(each.signals for each in elsewhere)
 
 
 def test_drain_moves_a_canary_that_awaits_promotion():
@@ -204,16 +210,74 @@ def test_second_instance_with_a_volume_waits_until_the_first_is_back():
 
 
 @pytest.mark.parametrize("fields", [{}, HTTP])
-def test_system_job_and_batch_work_stop_after_the_services(fields):
+def test_system_job_stops_after_the_services_and_the_batch_work(fields):
     world = deployed(spare_hosts=0)
     world.deploy(system(cpus=0.1, **fields))
-    world.apply(batch(command="forever"))
+    world.apply(batch(command="run_s=60"))
     world.run_for(1)
-    web, *others = world.launches()
+    web, logs, work = world.launches()
     world.add_host()
 
-    assert drain(world, "h0")[0] < 30
-    assert [web.ended_s <= each.signalled_s for each in others] == [True, True]
+    assert 55 < drain(world, "h0", deadline_s=math.inf)[0] < 75
+    assert (work.signals, web.ended_s < work.ended_s <= logs.signalled_s) == ([], True)
+
+
+@pytest.mark.parametrize("fields", [{}, {"gang": True, "instances": 2}, {"preemptible": True}])
+def test_batch_job_outlives_a_failover_during_a_drain_without_a_deadline(fields):
+    world = World(1)
+    world.apply(batch(command="run_s=100", **fields))
+    world.run_for(2)
+    world.drain(host := world.hosts["h0"], math.inf)
+    world.run_for(10)
+
+    world.fail_over(20)
+
+    world.until(lambda: world.is_drained(host), within_s=100)
+    assert world.runs()[0]["state"] == "succeeded"
+    assert not any(each.signals for each in world.launches())
+
+
+def test_drain_waits_for_a_batch_job_that_has_inherited_the_priority_of_a_service():
+    world = World(1)
+    world.apply(batch(command="run_s=60"))
+    world.apply(service(after=["work"]))
+    world.run_for(2)
+
+    world.drain(host := world.hosts["h0"], math.inf)
+
+    world.until(lambda: world.is_drained(host), within_s=70)
+    assert world.runs()[0]["state"] == "succeeded"
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: deployed(spare_hosts=0),
+        lambda: deployed(2, 0, instances=2, max_per={"hostname": 1}),
+        lambda: with_volumes(1),
+    ],
+    ids=["only-instance", "one-of-two", "volume"],
+)
+def test_service_with_nowhere_to_go_serves_until_the_drain_gets_a_deadline(make):
+    world = make()
+    ready = len(world.endpoints())
+    world.drain(host := world.hosts["h0"], math.inf)
+
+    world.run_for(100)
+
+    assert (len(world.endpoints()), bool(world.wait_reason())) == (ready, True)
+    world.drain(host, 20)
+    world.until(lambda: world.is_drained(host), within_s=30)
+
+
+def test_instance_with_a_volume_serves_while_the_drain_waits_for_batch_work():
+    world = with_volumes(1)
+    world.apply(batch(command="run_s=60"))
+    world.run_for(1)
+    database, work = world.launches()
+
+    assert drain(world, "h0")[0] < 75
+    assert work.ended_s <= database.signalled_s
 
 
 @pytest.mark.parametrize("after_s", [0.1, 5, 12])

@@ -1,6 +1,8 @@
 """Which notifications the job scheduler queues, in virtual time."""
 
 import json
+import math
+import re
 from functools import partial
 
 import pytest
@@ -8,6 +10,7 @@ import pytest
 from frameworks.jobs.core.control import notifications
 from frameworks.jobs.core.control.notification_texts import plain
 from frameworks.jobs.core.state import outbox, store
+from master.core.roles import blocking, holder_warnings
 from mesos_py.errors import InvalidValue
 from mesos_py.notifications.channels import Channel
 from mesos_py.v1.scheduler_pb2 import Event
@@ -40,7 +43,7 @@ class World(SubmissionWorld):
         return [json.loads(v).get(key) for k, v in records if k.startswith(store.NOTIFICATION)]
 
     def happened(self):
-        return [title.partition(") ")[2].partition(" in ")[0] for title in self.queued()]
+        return [re.split(" in | at ", title.partition(") ")[2])[0] for title in self.queued()]
 
     def try_to_send(self, problem=""):
         self.shell.core.read_clock()
@@ -161,45 +164,78 @@ def test_revocation_is_announced_once_before_the_kill(world):
 @pytest.mark.parametrize(
     ("deadline_s", "fields", "expected"),
     [
-        (600, {}, ["is about to be preempted"]),
-        (600, {"timeout": "5m"}, []),
+        (60, {}, ["will be stopped", "was preempted"]),
+        (60, {"timeout": "30s"}, []),
         (0, {}, ["was preempted"]),
+        (math.inf, {}, []),
     ],
 )
-def test_drain_is_reported_once_if_it_stops_the_task(deadline_s, fields, expected):
+def test_drain_is_reported_only_if_it_stops_the_task(deadline_s, fields, expected):
     world = World(1)
-    # A drain gives notice only while it waits, here for a service that has nowhere to go.
-    world.deploy(service())
     world.submit("long", notify={"on": "preempt"}, **fields)
     world.run_for(2)
     world.drain(world.alive()[0].host, deadline_s)
-    world.run_for(700)
+    world.run_for(80)
 
     assert world.happened() == expected
 
 
-@pytest.mark.parametrize("awaited", ["service", "shell", "time limit"])
-def test_batch_job_is_warned_while_a_drain_waits_for_another_users_work(awaited):
+def test_each_deadline_of_a_drain_is_reported_once_even_without_notify(monkeypatch):
+    monkeypatch.setattr(notifications, "_PREEMPTION_S", 1.0)
     world = World(1)
-    number = world.submit("long", notify={"on": "preempt"})
-    world.principal = "bob"
-    if awaited == "service":
-        world.deploy(service())
-    elif awaited == "shell":
-        world.submit("forever", terminal=True, interactive=True, rerun=False)
-    else:
-        world.submit("forever", timeout="5m")
+    number = world.submit("forever")
     world.run_for(2)
-    assert len(world.shell.core.state.frameworks) == 2
-    world.principal = "ann"
-    world.drain(host := world.alive()[0].host, 600)
-    world.run_for(60)
+    world.drain(host := world.alive()[0].host, 3 * 86400)
+    world.run_for(10)
+    world.fail_over()
+    world.run_for(20)
+    assert world.happened() == ["will be stopped"]
+
+    world.drain(host, 3600)
+    world.run_for(10)
 
     assert world.column(number, "state") == ["running"]
-    assert world.happened() == ["is about to be preempted"]
-    # The notice does not make the drain wait for the batch job.
-    world.until(lambda: world.is_drained(host), within_s=270 if awaited == "time limit" else 570)
-    assert world.happened() == ["is about to be preempted"]
+    assert world.happened() == ["will be stopped"] * 2
+
+
+def test_holder_is_told_once_for_each_long_wait_of_another_user(monkeypatch):
+    monkeypatch.setattr(blocking, "LONG_WAIT_S", 60.0)
+    monkeypatch.setattr(holder_warnings, "REVIEW_S", 10.0)
+    world = World(1)
+    for _ in range(2):
+        world.submit("forever", cpus=2)
+    world.run_for(70)
+    world.principal = "bob"
+    number = world.submit("forever", user="bob")
+    world.run_for(50)
+    assert world.happened() == []
+
+    world.run_for(50)
+    assert world.happened() == ["keeps another user waiting"]
+    assert (world.queued("owner"), "bob" in world.queued("body")[0]) == (["ann"], False)
+
+    world.act(number, "cancel")
+    world.run_for(20)
+    world.submit("forever", user="bob")
+    world.run_for(80)
+    assert world.happened() == ["keeps another user waiting"] * 2
+
+
+def test_new_leader_does_not_repeat_the_warning_to_a_holder():
+    world = World(1)
+    for _ in range(2):
+        world.submit("forever")
+    world.run_for(2)
+    since_s = world.shell.core.state.now.wall_s - 12 * 3600
+
+    for position in range(2):
+        s = world.shell.core.state
+        warn = partial(notifications.on_blocking, s, list(s.jobs.values())[position], "", since_s)
+        world.shell.run("GET", warn)
+        world.fail_over()
+        world.run_for(10)
+
+    assert world.happened() == ["keeps another user waiting"]
 
 
 def test_idleness_is_shown_while_it_lasts_and_reported_once_per_period(world):

@@ -6,6 +6,7 @@ import pytest
 
 from mesos_py.cli.commands.maintenance import windows
 from mesos_py.errors import Forbidden, InvalidValue
+from mesos_py.model.drains import NO_DEADLINE_NS
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule
 from mesos_py.v1.types_pb2 import FrameworkID, MachineID, TimeInfo
@@ -182,7 +183,7 @@ def test_maintenance_rejects_an_ambiguous_or_unscheduled_machine(planned, cli, t
 
 
 @pytest.mark.parametrize(("words", "drains"), [("", True), ("--force", False)])
-def test_maintenance_start_first_drains_agents_with_services(master, cli, words, drains):
+def test_maintenance_start_first_drains_all_named_agents_if_one_is_busy(master, cli, words, drains):
     master.schedule = Schedule(windows=[window("host0", "host1")])
     master.agents += [fake.agent(n, service_instances=count) for n, count in enumerate((1, 0, 1))]
 
@@ -192,11 +193,26 @@ def test_maintenance_start_first_drains_agents_with_services(master, cli, words,
 
     master.before_call = move
     assert cli("maintenance", "start", "host0", "host1", *words.split()).code == 0
-    assert [each.HasField("drain_info") for each in master.agents] == [drains, False, False]
+    assert [each.HasField("drain_info") for each in master.agents] == [drains, drains, False]
     assert master.calls[-1].type == pb.Call.START_MAINTENANCE
 
 
-def test_maintenance_start_warns_a_caller_who_may_not_drain(master, cli):
+def test_maintenance_start_waits_for_a_busy_agent_that_disconnects(master, cli):
+    master.schedule = Schedule(windows=[window("host0")])
+    master.agents.append(agent := fake.agent(0, running_tasks=1))
+    states = ["disconnected", "connected"]
+
+    def restart(call):
+        if call.type == pb.Call.GET_AGENTS and agent.HasField("drain_info"):
+            agent.drain_info.deadline.nanoseconds = NO_DEADLINE_NS
+            agent.state, agent.running_tasks = states.pop(0), 0
+
+    master.before_call = restart
+    ended = cli("maintenance", "start", "host0")
+    assert (ended.code, "an agent is disconnected and may still run" in ended.err) == (0, True)
+
+
+def test_maintenance_start_refuses_to_kill_for_a_caller_who_may_not_drain(master, cli):
     master.schedule = Schedule(windows=[window("host0")])
     master.agents.append(fake.agent(0, service_instances=1))
 
@@ -204,10 +220,10 @@ def test_maintenance_start_warns_a_caller_who_may_not_drain(master, cli):
         master.failure = Forbidden("no") if call.type == pb.Call.DRAIN_AGENT else None
 
     master.before_call = deny
-    assert cli("maintenance", "start", "host0", "--deadline", "1m").code != 0
-    assert master.calls[-1].type == pb.Call.DRAIN_AGENT
     ended = cli("maintenance", "start", "host0")
-    assert (ended.code, "warning: not waiting for tasks to end" in ended.err) == (0, True)
+    assert (ended.code != 0, "or kill them with --force" in ended.err) == (True, True)
+    assert master.calls[-1].type == pb.Call.DRAIN_AGENT
+    assert cli("maintenance", "start", "host0", "--force").code == 0
 
 
 # ---- status ----------------------------------------------------------------------------------
