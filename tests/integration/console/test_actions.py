@@ -50,7 +50,12 @@ def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):
             assert b"2.5" in cluster.cli("roles").out
 
             tab.open("agents").follow("north")
+            framework.run("sleep 600", task_id="training")
             tab.press("Drain")
+            tab.confirm("Drain agent")
+            tab.shows("Waiting for 1 batch task to end. There is no deadline", "runs here")
+            tab.press("Drain")
+            tab.dialog.get_by_label("Deadline in seconds").fill("0")
             tab.confirm("Drain agent")
             tab.open("maintenance").shows("north", "drained")
 

@@ -292,7 +292,7 @@ class Attempt:
     # The maximum kill grace period, if a stop request has set one.
     max_grace_s: float = field(default=math.inf, init=False)
     revocation: Revocation | None = field(default=None, init=False)
-    # A warning of a coming stop, for a terminal, and the Unix time at which the warning lapses.
+    # A warning of a coming stop, for the owner, and the Unix time at which the warning lapses.
     notice: tuple[str, float] = field(default=("", 0.0), init=False)
     # The drain of the task's agent, and whether half of the time to its deadline has passed.
     drain: Drain | None = field(default=None, init=False)

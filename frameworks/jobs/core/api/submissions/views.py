@@ -146,7 +146,7 @@ def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> J
     if (attempt := progress.live.get(index)) is not None:
         view |= _live(submission, attempt)
         notice, until_s = attempt.notice
-        if wall_s < until_s and attempt.is_up and progress.job and progress.job.spec.interactive:
+        if wall_s < until_s and attempt.is_up:
             view["message"] = notice
         if state == "stopping":
             view["cancelling"] = progress.is_cancelled(index)

@@ -124,16 +124,14 @@ def test_work_runs_again_after_an_interruption_unless_rerun_is_off(
     assert run.job.done != runs_again
 
 
-@pytest.mark.parametrize(("timeout", "launches"), [("10m", 1), ("20m", 2)])
+@pytest.mark.parametrize(("deadline_s", "launches"), [(900, 1), (100, 2)])
 @pytest.mark.parametrize("fails_over", [False, True])
-def test_drain_lets_a_task_finish_if_its_limit_ends_before_the_deadline(
-    timeout, launches, fails_over
-):
+def test_drain_lets_a_task_finish_if_it_ends_before_the_deadline(deadline_s, launches, fails_over):
     world = World()
-    world.apply(batch(command="run_s=200", timeout=timeout))
+    world.apply(batch(command="run_s=200", timeout="20m"))
     world.run_for(5)
 
-    world.drain(host := world.alive()[0].host, 900)
+    world.drain(host := world.alive()[0].host, deadline_s)
     if fails_over:
         world.run_for(1)
         world.fail_over()

@@ -125,18 +125,6 @@ def test_forced_drain_replaces_instances_during_their_grace_period():
     assert (world.status()["ready"], len(world.alive())) == (3, 6)
 
 
-def test_drain_on_a_full_cluster_preempts_no_batch_work_that_is_not_preemptible():
-    world = deployed()
-    world.apply(batch(command="run_s=36000", instances=20))
-    world.run_for(120)
-    elsewhere = [each for each in world.alive("work") if each.host.name == "h1"]
-
-    drain(world, "h0", deadline_s=200)
-
-    assert elsewhere
-    assert not any(each.signals for each in elsewhere)
-
-
 def test_drain_moves_a_canary_that_awaits_promotion():
     update = {"canary": 1, "promote": "manual"}
     world = deployed(spare_hosts=0, update=update)

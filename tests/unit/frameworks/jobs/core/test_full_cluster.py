@@ -19,17 +19,15 @@ def killed(world, name):
 
 
 @pytest.mark.parametrize("user", ["ann", "bob"], ids=["own work", "other user's work"])
-def test_displaced_service_preempts_one_old_task_after_half_of_the_deadline(user):
+def test_displaced_service_keeps_running_and_preempts_no_ordinary_batch_work(user):
     world = World(1, checked=False)
     world.apply(batch("sweep", "forever", instances=4, user=user))
     world.run_for(3600)
     world.add_host(1)
     world.deploy(service(user="ann"))
     world.drain(world.alive("web")[0].host, 900)
-    world.run_for(440)
-    assert killed(world, "sweep") == 0
-    world.run_for(60)
-    assert (killed(world, "sweep"), world.placement("web")) == (1, ["h0"])
+    world.run_for(500)
+    assert (killed(world, "sweep"), world.placement("web")) == (0, ["h1"])
 
 
 @pytest.mark.parametrize("cap", ["limits", "user_limits"])

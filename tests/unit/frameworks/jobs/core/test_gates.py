@@ -242,5 +242,6 @@ def test_drain_treats_an_awaited_migration_as_batch_work(stack):
     stack.run_for(5)
     [task] = stack.alive("migrate")
     stack.drain(task.host, 3600)
-    stack.until(lambda: stack.is_drained(task.host), within_s=120)
+    stack.until(lambda: stack.is_drained(task.host), within_s=520)
+    assert task.signals == []
     stack.until(lambda: stack.commands("web") == ["v2"], within_s=900)

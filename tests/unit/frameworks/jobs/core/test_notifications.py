@@ -195,6 +195,7 @@ def test_each_deadline_of_a_drain_is_reported_once_even_without_notify(monkeypat
     world.run_for(10)
 
     assert world.column(number, "state") == ["running"]
+    assert world.column(number, "message")[0].startswith("Will be stopped at ")
     assert world.happened() == ["will be stopped"] * 2
 
 
