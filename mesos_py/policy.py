@@ -34,9 +34,10 @@ class RolePolicy:
         user_limit: Maximum resources of one user in the role and its descendants.
         user_jobs: Maximum running batch tasks of one user in the role and its descendants, or None
             for no limit. A gang counts as one task.
-        default_time_limit_s: The time limit of a batch task that has none, or None to inherit it.
-        max_time_limit_s: The longest time limit of a batch task, or None to inherit it.
-        max_gpu_idle_s: For how long a batch task may leave its GPUs unused before waiting work may
+        default_time_limit_s: The time limit of a task that has none, or None to inherit it.
+        max_time_limit_s: The longest time limit of a task, or None to inherit it. Neither time
+            limit applies to a service without GPUs.
+        max_gpu_idle_s: For how long a task may leave its GPUs unused before waiting work may
             preempt the task, or None to inherit the setting.
     """
 

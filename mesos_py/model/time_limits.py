@@ -14,6 +14,8 @@ from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import grace_of
 from mesos_py.policy import RolePolicy, ancestors
+from mesos_py.resources import Resources
+from mesos_py.resources.gpus import count_gpus
 from mesos_py.v1 import types_pb2 as pb
 
 # How far a grace period may reach beyond a role's maximum time limit.
@@ -64,6 +66,16 @@ class RoleLimits(NamedTuple):
         if not task.HasField("max_completion_time"):
             task.max_completion_time.nanoseconds = min(round((limit_s + grace_s) * 1e9), 2**63 - 1)
         self.check("max_completion_time", limit_s, grace_after_limit_s(task))
+
+
+def obeys_limits(resources: Resources, *, is_service: bool) -> bool:
+    """Return whether the time limits of a role apply to a task with these resources.
+
+    A service is meant to run for ever, so it is normally exempt. But any user can call work a
+    service, and GPUs are what the limits exist to share. To exempt a service with GPUs, the
+    operator lets it use a role without limits.
+    """
+    return not is_service or count_gpus(resources.plain.scalars) > 0
 
 
 def limits_in(policies: Mapping[str, RolePolicy], role: str) -> RoleLimits | None:

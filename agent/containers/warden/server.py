@@ -45,6 +45,8 @@ _REPLY_INTERVAL_S: Final = 0.008
 _SHUTDOWN_TIMEOUT_S: Final = 30
 # Retry interval if the results file cannot be written.
 _SAVE_RETRY_S: Final = 1.0
+# How often a warden without an agent checks that an agent could still connect.
+_SOCKET_CHECK_S: Final = 0.5
 
 
 class OnAgentLoss(enum.Enum):
@@ -89,6 +91,8 @@ class Warden:
         self._unsent = b""
         self._replied_s = 0.0
         self._listener: socket.socket | None = None
+        # A descriptor of the listener's file, which stays valid if the work directory is moved.
+        self._socket_file: int | None = None
         self._selector = selectors.DefaultSelector()
         self._probes = Probes(self._spawner, self._selector)
         self._stops = OrderedStops(self._on_signalled)
@@ -110,6 +114,8 @@ class Warden:
         self._set_link(self._first_link)
         if self._on_agent_loss is OnAgentLoss.WAIT:
             self._listener = _listen(self._work_dir)
+            with open_root(self._work_dir) as root:
+                self._socket_file = os.open(protocol.SOCKET_NAME, os.O_PATH, dir_fd=root)
             self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
         while not self._done:
             for key, mask in self._selector.select(self._select_timeout_s()):
@@ -125,11 +131,18 @@ class Warden:
             elif self._is_idle():
                 if time.monotonic() >= self._next_save_s:
                     self._save_and_exit()
-            elif (
-                self._recovery_deadline_s is not None
-                and time.monotonic() >= self._recovery_deadline_s
+            elif self._recovery_deadline_s is not None and (
+                time.monotonic() >= self._recovery_deadline_s or self._is_socket_deleted()
             ):
                 self._on_recovery_timeout()
+
+    def _is_socket_deleted(self) -> bool:
+        """Return whether the work directory was wiped, so that no agent can recover the tasks.
+
+        The next agent then registers under a new ID, and the tasks run again. They must not also
+        keep running here.
+        """
+        return self._socket_file is not None and not os.fstat(self._socket_file).st_nlink
 
     def _advance_stops(self) -> None:
         self._stops.advance()
@@ -167,7 +180,7 @@ class Warden:
             return max(0.0, self._next_save_s - time.monotonic())
         pauses = [self._probes.pause_s(), self._stops.wait_s()]
         if self._recovery_deadline_s is not None:
-            pauses.append(max(0.0, self._recovery_deadline_s - time.monotonic()))
+            pauses += [max(0.0, self._recovery_deadline_s - time.monotonic()), _SOCKET_CHECK_S]
         return min((each for each in pauses if each is not None), default=None)
 
     # --- Agent connection ------------------------------------------------------------------------
@@ -228,7 +241,7 @@ class Warden:
         os.close(null)
 
     def _on_recovery_timeout(self) -> None:
-        """Kill all containers because no agent reconnected within the recovery timeout."""
+        """Kill all containers because no agent has reconnected in time, or none can."""
         self._recovery_deadline_s = None
         for container_id, _ in self._processes.running():
             self._processes.signal(container_id, signal.SIGKILL)
@@ -236,12 +249,13 @@ class Warden:
 
     def _close(self) -> None:
         self._done = True
-        if self._listener is not None:
+        # After a wipe, the name may belong to the socket of the next agent's warden.
+        if self._listener is not None and not self._is_socket_deleted():
             _unlink_socket(self._work_dir)
 
     def _save_and_exit(self) -> None:
         """Save pending results for the next agent, then stop the event loop."""
-        if self._results:
+        if self._results and not self._is_socket_deleted():
             try:
                 self._write_results()
             except FileNotFoundError:

@@ -89,6 +89,7 @@ class JobLogs:
         self._live: set[str] = set()
         self._prefix = False
         self._code = Exit.OK
+        self._outages: set[str] = set()
 
     def show(self) -> Exit:
         """Print the output and return the exit code."""
@@ -133,9 +134,18 @@ class JobLogs:
     def _find(self, job: Json) -> list[LogTask]:
         tasks = self._finder.find(job)
         self._job = job
+        self._explain_outages()
         self._tasks.update((each.task_id, each) for each in tasks)
         self._live = {each.task_id for each in tasks if each.state != "ended"}
         return tasks
+
+    def _explain_outages(self) -> None:
+        """Say once per outage why the output of tasks on an unreachable agent has stopped."""
+        waits = (each for each in self._job["waits"] if "is unreachable" in each["reason"])
+        reasons = {each["reason"] for each in waits if (each["run"] or 0) == self._run}
+        for reason in sorted(reasons - self._outages):
+            display.say(f"note: {reason}")
+        self._outages = reasons
 
     def _stored_run(self) -> Json | None:
         return next((each for each in self._job["runs"] if each["run"] == self._run), None)

@@ -110,6 +110,8 @@ class Submission:
     nice: int = 0
     # Why the latest notification was not sent.
     warning: str = ""
+    # The operator who holds the submission, if any.
+    held_by: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.

@@ -248,6 +248,7 @@ class JobScheduler:
             claims.place(s, job)
             refreshes.send(s, job)
             notifications.watch_time_limits(s, job)
+            notifications.watch_outages(s, job)
             endings.settle(s, job)
         except Exception as error:
             self.on_error(job.name, error)

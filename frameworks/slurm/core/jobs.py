@@ -166,6 +166,8 @@ class Job:
         if self.state == "PENDING":
             if cause == "dependency" and self.detail("array-job") and not self.submission.after:
                 cause = "limit"
+            if cause == "hold" and self.submission.held_by:
+                return "JobHeldAdmin"
             return _WAITS.get(cause, "None")
         if cause == "dependency":
             return "DependencyNeverSatisfied"

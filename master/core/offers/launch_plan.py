@@ -23,7 +23,7 @@ from mesos_py.errors import (
 from mesos_py.model.precedence import set_precedence
 from mesos_py.model.task_features import check_features
 from mesos_py.model.task_units import unit_labels
-from mesos_py.model.time_limits import limits_in
+from mesos_py.model.time_limits import limits_in, obeys_limits
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion
 from mesos_py.security.authorization.actions import Action
@@ -234,7 +234,7 @@ class LaunchPlan:
         )
         task.launched_s, task.launched_wall_s = now
         limits = limits_in(c.policies, self.role) if c.policies else None
-        if limits is not None and not unit_labels(info.labels).service:
+        if limits is not None and _obeys_limits(info, resources):
             limits.impose(info)
             basic = False
         if self.max_task_s is not None:
@@ -374,3 +374,10 @@ def _audit(plan: LaunchPlan, action: str, **details: object) -> None:
     framework.caller.record(
         action, framework=framework.framework_id, agent=plan.agent.agent_id, **details
     )
+
+
+def _obeys_limits(info: pb.TaskInfo, resources: Resources) -> bool:
+    # A task can also use the GPUs of its executor.
+    if info.executor.resources:
+        resources += Resources.from_proto("executor.resources", info.executor.resources)
+    return obeys_limits(resources, is_service=bool(unit_labels(info.labels).service))

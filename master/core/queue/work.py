@@ -26,6 +26,7 @@ _CAUSES: Final = {
     "deferred": ("deferred", "waits for its start time"),
     "dependency": ("blocked", "waits for other jobs"),
     "limit": ("blocked", "waits for its own running tasks"),
+    "unreachable": ("blocked", "waits for an unreachable agent"),
     "backoff": ("blocked", "waits to try again after a failure"),
 }
 _OTHER_CAUSE: Final = ("blocked", "cannot start yet")

@@ -24,7 +24,7 @@ from mesos_py.constraints import where_of
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 from mesos_py.model.messages import Message, role_name, untyped
 from mesos_py.model.task_units import check_priority
-from mesos_py.model.time_limits import limits_in
+from mesos_py.model.time_limits import limits_in, obeys_limits
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
@@ -183,13 +183,14 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         if role not in framework.roles or role in framework.withdrawn_roles:
             state.reductions.append(what + ": the framework no longer has the " + role_name(role))
             continue
-        times = None if item.service else limits_in(c.policies, role)
+        resources = Resources.from_proto("requests.resources", item.resources)
+        is_limited = obeys_limits(resources, is_service=item.service)
+        times = limits_in(c.policies, role) if is_limited else None
         if times and not times.allows(item.max_task_duration.nanoseconds / 1e9):
             state.reductions.append(
                 what + ": dropped, its time limit is above " + untyped(times.maximum)
             )
             continue
-        resources = Resources.from_proto("requests.resources", item.resources)
         requested = item.count if item.HasField("count") else 1
         limiting, limit = _limit(c, role)
         spent = used.setdefault(limiting, {})
@@ -211,6 +212,10 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         accepted.count, accepted.role = count, role
         if times and not item.HasField("max_task_duration"):
             accepted.max_task_duration.nanoseconds = round(times.default_s * 1e9)
+        if times and item.service:
+            # A new instance gets a new time limit. If it kept its predecessor's place, a service
+            # could hold its GPUs for ever by restarting just before each limit.
+            accepted.ClearField("surge")
         state.accepted.append(accepted)
         rows.append(need_of(accepted, role, offset_s))
     state.rows = tuple(rows)

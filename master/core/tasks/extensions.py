@@ -16,7 +16,13 @@ from mesos_py.base.human_units import format_duration
 from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.model.task_units import is_short
-from mesos_py.model.time_limits import extend_to, grace_after_limit_s, limit_of, limits_in
+from mesos_py.model.time_limits import (
+    extend_to,
+    grace_after_limit_s,
+    limit_of,
+    limits_in,
+    obeys_limits,
+)
 from mesos_py.policy import MAX_TIME_LIMIT_S, is_under
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -84,7 +90,8 @@ def _check_possible(c: Cluster, task: Task, limit_s: float) -> bool:
 def _check_allowed(c: Cluster, task: Task, limit_s: float, booked_s: float, now: Now) -> None:
     """Raise MesosPyError if an extension needs an operator."""
     assert task.extras is not None
-    if (limits := limits_in(c.policies, task.role)) and not task.unit.service:
+    is_limited = obeys_limits(task.resources, is_service=bool(task.unit.service))
+    if is_limited and (limits := limits_in(c.policies, task.role)):
         limits.check("the new time limit", limit_s, grace_after_limit_s(task.extras))
     obstacles = [(booked_s, "delay waiting work that has booked its resources")]
     for each in c.windows.of(c.agents[task.agent_id], c.calendar, now):

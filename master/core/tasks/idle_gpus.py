@@ -69,8 +69,7 @@ def _idleness(c: Cluster, task: Task, idle_s: float, now: Now) -> Idleness | Non
 
 def _limit_s(c: Cluster, task: Task) -> float:
     """Return the role's own or inherited `max_gpu_idle`, or infinity."""
-    # A service may wait for requests for any length of time, and would be restarted at once.
-    for role in () if task.unit.service else ancestors(task.role):
+    for role in ancestors(task.role):
         if (policy := c.policies.get(role)) is not None and policy.max_gpu_idle_s:
             return policy.max_gpu_idle_s
     return math.inf

@@ -12,14 +12,14 @@ from dataclasses import dataclass, field, replace
 
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.running.job import Heard, Instance, Job, OfferCapacity, Spec, Stage
-from mesos_py.model.task_states import TASK_KILLED, is_preempted
+from mesos_py.model.task_states import TASK_FAILED, TASK_KILLED, is_preempted
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.resources import Resources, dynamic_ports
 from mesos_py.resources.usable import usable
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.gangs import GangLayout
 from mesos_py.scheduler.needs import Need
-from mesos_py.scheduler.outcomes import AGENT_LOST, is_retryable
+from mesos_py.scheduler.outcomes import AGENT_LOST, is_overdue, is_retryable
 from mesos_py.scheduler.retry import Retry
 from mesos_py.v1.types_pb2 import ContainerInfo, Offer, TaskInfo, TaskStatus
 
@@ -133,6 +133,7 @@ class GangJob(Job):
 
     def on_status(self, status: TaskStatus, now_s: float = 0.0) -> Heard | None:
         """Apply a status update, and stop or restart the gang if necessary."""
+        cut_off = dict(self.unreachable)
         outcome = super().on_status(status, now_s)
         if outcome is None or self.given_up is not None:
             return outcome
@@ -140,12 +141,24 @@ class GangJob(Job):
             self._discard_mixed_attempt()
             outcome = replace(outcome, kill=tuple(self.live))
         if not outcome.ended:
+            self._settle_unreachable()
+            has_returned = outcome.instance.index in cut_off.keys() - self.unreachable.keys()
+            if has_returned and self._attempt.stopping:
+                return replace(outcome, kill=(outcome.instance,))
             return outcome
         attempt, was_stopping = self._attempt, self._attempt.stopping
         # The master preempts all members at once, so report only the first preemption.
         first_preempted = is_preempted(status) and not attempt.preempted
         attempt.preempted |= first_preempted
         self._record_exit(outcome.instance, status)
+        if (
+            status.state == TASK_FAILED
+            and not is_overdue(status)
+            and outcome.instance.index in cut_off
+        ):
+            # The member crashed while its agent was cut off, probably because it lost its peers.
+            self._record_exit(outcome.instance, cut_off[outcome.instance.index])
+        self._settle_unreachable()
         if was_stopping:
             killed = (status.state == TASK_KILLED or is_preempted(status)) and not first_preempted
             outcome = replace(outcome, expected=killed or attempt.is_mixed or not attempt.code)
@@ -154,6 +167,14 @@ class GangJob(Job):
         if (retry := self._restart_if_due()) is not None:
             return replace(outcome, again=True, delay_s=retry.delay_s)
         return outcome
+
+    def _settle_unreachable(self) -> None:
+        """Account for the unreachable members of a gang that is stopping."""
+        for index, status in list(self.unreachable.items()) if self._attempt.stopping else ():
+            # The others probably crashed because they lost this member, so that uses no retry.
+            self._record_exit(self.instances[index], status)
+            if self._attempt.verdict is Verdict.SUCCEEDED:
+                self._finish(self.instances[index], Exit.NOT_RUN, "unreachable")
 
     def _discard_mixed_attempt(self) -> None:
         """Restart a gang whose members run different image digests, without counting a retry."""

@@ -32,6 +32,8 @@ from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_KILLING,
     TASK_RUNNING,
+    TASK_UNKNOWN,
+    TASK_UNREACHABLE,
     TERMINAL,
     is_preempted,
     short_name,
@@ -218,7 +220,8 @@ class Heard:
         delay_s: If non-zero, the caller must call `Job.release` after this delay.
         kill: The other members of the gang, which the caller must kill.
         expected: The task ended because its gang was being stopped.
-        pause_changed: The task began or stopped lending its CPUs, or has a warning. See `text`.
+        pause_changed: The task began or stopped lending its CPUs, has a warning, or its agent
+            became unreachable or returned. See `text`.
         conflict: A message about the first task whose image digest differs from the job's digest.
     """
 
@@ -278,6 +281,8 @@ class Job:
         self.maintenance = MaintenanceNotes(self.spec.hard_limit_s)
         # The indices of the running instances that are lending their CPUs.
         self.paused: set[int] = set()
+        # The latest status of each live instance whose agent is unreachable, by index.
+        self.unreachable: dict[int, TaskStatus] = {}
         self._idle_warnings: dict[int, str] = {}
         # The first image digest that a task reported, to which later tasks are pinned.
         self.image_digest = ""
@@ -368,6 +373,8 @@ class Job:
     def needs(self, *, gang: bool = False, avoid: Collection[str] = ()) -> list[Need]:
         """Return the total demand of live and queued instances, for `request_resources`."""
         count = len(self._queue) + self._counts[Stage.LAUNCHED] + self._counts[Stage.RUNNING]
+        # The master no longer counts unreachable tasks, and would set resources aside for them.
+        count -= len(self.unreachable)
         if not count:
             return []
         spec, groups = self.spec, self.groups()
@@ -588,9 +595,10 @@ class Job:
             instance.ran = True
         ran = instance.ran
         pause_text = self._track_pause(instance, status) or self._track_idleness(instance, status)
-        pause_text = status.warning or pause_text
+        pause_text = self._track_outage(instance, status) or status.warning or pause_text
         instance.wait_reason, conflict = status.wait_reason, self._track_digest(status)
-        if status.state not in TERMINAL:
+        is_abandoned = self.given_up is not None and instance.index in self.unreachable
+        if status.state not in TERMINAL and not is_abandoned:
             text = f"out of memory: {status.message}" if oom else short_name(status.state)
             return Heard(
                 instance,
@@ -627,6 +635,22 @@ class Job:
             out_of_memory=oom,
             delay_s=delay_s,
             conflict=conflict,
+        )
+
+    def _track_outage(self, instance: Instance, status: TaskStatus) -> str:
+        """Return a message if an instance's agent has become unreachable or returned, or ""."""
+        old = self.unreachable.pop(instance.index, None)
+        if status.state not in (TASK_UNREACHABLE, TASK_UNKNOWN):
+            return "" if old is None else "continues, because its agent has returned"
+        self.unreachable[instance.index] = status
+        if old is not None and old.state == status.state:
+            return ""
+        advice = "to run it again, interrupt this command and repeat it"
+        if status.state == TASK_UNKNOWN:
+            return f"waits for its agent, which the master does not know; {advice}"
+        return (
+            "waits for its agent, which is unreachable and may still run the task; "
+            f"{advice}, or as an operator use `mesos-py gone {instance.hostname}`"
         )
 
     def _track_digest(self, status: TaskStatus) -> str:
@@ -724,6 +748,7 @@ class Job:
 
     def _finish(self, instance: Instance, code: int, why: str) -> None:
         self._set_stage(instance, Stage.ENDED)
+        self.unreachable.pop(instance.index, None)
         instance.code = code
         instance.why = why
 

@@ -62,6 +62,7 @@ KILL_WAIT_S: Final = 60.0
 TIMED_OUT_WAIT_S: Final = 4.0
 # How long to wait for in-flight output after a task's agent is lost.
 LOST_OUTPUT_S: Final = 3.0
+POLL_UNREACHABLE_S: Final = 10.0
 # Signals within this interval count as a single Ctrl-C.
 SAME_SIGNAL_S: Final = 0.5
 # Declined resources are offered again earlier if they grow or offers are revived.
@@ -170,6 +171,7 @@ class Runner:
             with on_ending_signals(self._on_signal):
                 async with self._client:
                     helpers.append(asyncio.create_task(self._explain()))
+                    helpers.append(asyncio.create_task(self._poll_unreachable()))
                     if self._settings.shared is not None and self._settings.shared.gang:
                         helpers.append(asyncio.create_task(self._reject_oversized_gang()))
                     if self._settings.timeout_s is not None:
@@ -436,7 +438,7 @@ class Runner:
             loop.call_later(outcome.delay_s, self._release, outcome.instance)
         elif outcome.again:
             self._revive()
-        if outcome.ended:
+        if outcome.ended or outcome.pause_changed:
             self._update_demand()
         if self._job.done:
             self._finished.set()
@@ -487,6 +489,7 @@ class Runner:
         several = len(self._job.instances) > 1
         # A task that never ran or was lost prints no error itself, so report it even with --quiet.
         is_silent = not outcome.own_code and instance.code == Exit.NOT_RUN
+        is_silent |= instance.index in job.unreachable
         report = self._warn if is_silent or not outcome.ran else self._info
         if outcome.kill:
             report(f"{text}; stopping the rest of the gang")
@@ -548,6 +551,16 @@ class Runner:
             self._warn("the remaining output was not read")
         self._copies.cancel()
         self._finished.set()
+
+    async def _poll_unreachable(self) -> None:
+        """Ask about unreachable tasks, because a restarted master does not report their end."""
+        while True:
+            await asyncio.sleep(POLL_UNREACHABLE_S)
+            lost = [
+                (each.task_id.value, each.agent_id.value) for each in self._job.unreachable.values()
+            ]
+            if lost and self._client.connected:
+                self._client.reconcile_tasks(lost)
 
     async def _reject_oversized_gang(self) -> None:
         """Fail the run if the gang is too large for the cluster.

@@ -186,11 +186,15 @@ class Host:
         self.partitioned = False
         self.register()
 
-    def reboot(self, down_s=5):
+    def reboot(self, down_s=5, wipe=False):
+        """Restart the machine. With `wipe`, the agent loses its work directory and its ID."""
         self.partition()
         self.cluster.log(f"{self.name} reboots")
         while self._processes:
             self._processes.popitem()[1].ended_s = self.cluster.loop.now_s
+        if wipe:
+            self._checkpoint.clear()
+            self._info.ClearField("id")
         self._boot()
         self.cluster.after(down_s, self.heal)
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 
 import click
 
-from frameworks.jobs.cli import display, live_usage
+from frameworks.jobs.cli import display, live_usage, waiting
 from frameworks.jobs.cli.connection import has_timeout
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import results, tables, targets
 from frameworks.jobs.cli.submissions.targets import Target
-from frameworks.jobs.protocol import Json
+from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.after_option import after_option
 from mesos_py.cli.notify_options import NOTIFY_OPTIONS, notify_field, notify_options
@@ -171,22 +171,54 @@ def cancel(
 @_numbers_argument
 @_index_option
 @click.option("--failed", is_flag=True, help="Only the indices that failed or were cancelled.")
+@click.option(
+    "--unreachable",
+    is_flag=True,
+    help="Only the tasks on unreachable agents, which may still be running there.",
+)
 @wait_options("the submissions end, and exit with their result")
 @with_session
 def requeue(
-    session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], failed: bool
+    session: Session,
+    numbers: tuple[str, ...],
+    indices: tuple[str, ...],
+    failed: bool,
+    unreachable: bool,
 ) -> int:
     """Run the indices of submissions again.
 
     \b
     Examples:
       mesos-py job requeue 41 --failed --wait
+      mesos-py job requeue 41 --unreachable
 
-    Without --failed, this also repeats the indices that succeeded, and restarts those that run.
+    Without either option, this also repeats the indices that succeeded, and restarts those that
+    run. With --unreachable, NUMBER can also be the name of any batch job.
     """
+    if unreachable and (failed or indices):
+        raise click.UsageError("--unreachable cannot be combined with --failed or --index")
+    if unreachable:
+        return _requeue_unreachable(session, numbers)
     return _control(
         session, numbers, indices, "requeued", partial(session.client.requeue, failed=failed)
     )
+
+
+def _requeue_unreachable(session: Session, texts: Sequence[str]) -> int:
+    client, changes = session.client, []
+    names = {targets.job_name(client, text, changes=True): text for text in texts}
+    for name, text in names.items():
+        count = client.request("POST", job_path(name, "requeue-unreachable"), body={})["count"]
+        changes.append({"job": name, "count": count})
+        if not session.as_json:
+            click.echo(f"{text}: gave up {display.counted(count, 'unreachable task')}")
+    code = Exit.OK
+    for name in names if session.wait else ():
+        goal = waiting.current_goal(client.request("GET", job_path(name), {"limit": "0"}))
+        code = waiting.wait(client, name, goal, session.wait_timeout_s)[0] or code
+    if session.as_json:
+        display.show_json({"changes": changes})
+    return code
 
 
 def show_status(session: Session, target: Target, limit: int | None) -> int:

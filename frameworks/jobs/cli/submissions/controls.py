@@ -35,7 +35,8 @@ def hold(session: Session, numbers: tuple[str, ...]) -> int:
     Examples:
       mesos-py job hold 41 42
 
-    Tasks that already run are not affected.
+    Tasks that already run are not affected. If you hold another user's work, that user cannot
+    release it.
     """
     return _control(session, numbers, "is on hold", session.client.hold)
 

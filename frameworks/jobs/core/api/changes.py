@@ -180,6 +180,7 @@ def starts_run(s: State, job: Job, new: Version) -> bool:
         delete_after_s=spec.delete_after_s,
         priority=spec.priority,
         preemptible=spec.preemptible,
+        replace_after_s=spec.replace_after_s,
         pausable=spec.pausable,
         wait_for_dependents=spec.wait_for_dependents,
     )
@@ -190,7 +191,7 @@ def consequences(s: State, job: Job, new: Version, *, may_run: bool = True) -> l
 
     If `may_run` is false, installing the version neither starts nor stops runs.
     """
-    warnings = volumes.consequences(s, job, new)
+    warnings = volumes.consequences(s, job, new) + effects.role_limits(s, new)
     if _finds_old_results(s, job, new) and not (may_run and starts_run(s, job, new)):
         warnings.append(
             "after: waits for its parents' next results; `job start` uses the last ones"

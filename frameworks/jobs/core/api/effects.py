@@ -1,4 +1,4 @@
-"""Warn about changes to a job that do not apply to its running tasks or active runs."""
+"""Warn about the effects of a job's new version that its definition does not show."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from frameworks.jobs.core.control import stuck
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Run, Version
 from frameworks.jobs.core.state.state import State
+from mesos_py.config.types import duration_text
+from mesos_py.model.time_limits import decode_limits, obeys_limits
 
 # Job fields that cannot change for a running task, mapped to their `JobSpec` attributes.
 _FIXED_AT_LAUNCH: Final = {
@@ -25,6 +27,18 @@ _FIXED_AT_LAUNCH: Final = {
 # New values of these fields apply when the scheduler kills a running task. When the agent kills the
 # task, the agent uses the values from the task's launch.
 _KILL_POLICY: Final = ("kill_signal", "kill_grace_s")
+
+
+def role_limits(s: State, new: Version) -> list[str]:
+    """Warn that a role's time limit will stop the instances of a service."""
+    if new.spec.type == BATCH or not obeys_limits(new.spec.task.size, is_service=True):
+        return []
+    if (limits := decode_limits(s.time_limits, new.role)) is None:
+        return []
+    return [
+        f"gpus: role {new.role!r} stops each instance after {duration_text(limits.default_s)}, and "
+        "the instance then waits for its turn; an operator can provide a role without time limits"
+    ]
 
 
 def continues_with(job: Job, run: Run, new: Version) -> bool:

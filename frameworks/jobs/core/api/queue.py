@@ -7,6 +7,7 @@ from typing import Final
 
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.control import outages
 from frameworks.jobs.core.placement import demand
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job
@@ -46,6 +47,10 @@ def listing(s: State) -> Json:
                 start_s=submission.start_at_s if submission else None,
             )
         )
+        if lost := outages.awaited(job):
+            # The master lists only the tasks of reachable agents, so these need their own row.
+            reason = outages.reason(job, lost[0])
+            rows.append(rows[-1]._replace(waiting=len(lost), cause="unreachable", reason=reason))
     return {"jobs": rows}
 
 

@@ -50,6 +50,7 @@ _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "promote"): (changes.promote, ()),
     ("POST", "rollback"): (changes.rollback, ("version",)),
     ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat", "failed")),
+    ("POST", "requeue-unreachable"): (starting.requeue_unreachable, ()),
     ("POST", "stop"): (changes.stop, ("grace",)),
     ("DELETE", ""): (changes.delete, ()),
 }

@@ -1,4 +1,4 @@
-"""Handle `job start` requests, which resume a stopped job or start a manual run."""
+"""Handle the requests that resume a stopped job, start a manual run or repeat part of a run."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.api import access, changes
 from frameworks.jobs.core.api.changes import Outcome
-from frameworks.jobs.core.control import dependencies, dependents, nights, parents, runs
+from frameworks.jobs.core.control import dependencies, dependents, nights, outages, parents, runs
 from frameworks.jobs.core.control.nights import time_text
 from frameworks.jobs.core.placement import repeats
 from frameworks.jobs.core.spec.job import BATCH
@@ -65,6 +65,18 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     run = _add_run(s, job, time_s, warnings)
     run.env, run.backfill = env, is_backfill
     return Outcome(run=run.number, warnings=warnings, details={_FIELD: run.scheduled_s})
+
+
+def requeue_unreachable(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Run a batch job's tasks on unreachable agents again, without waiting for those agents."""
+    if job.type != BATCH:
+        raise InvalidValue("type", job.type, "only the tasks of a batch job can be requeued")
+    access.require_launch(s, caller, job.current)
+    if lost := [each for each in job.attempts.values() if each.lost_s]:
+        s.log(job, changes.by("unreachable tasks given up", caller))
+        outages.requeue(s, job, lost)
+    run = max((each.run for each in lost), default=None)
+    return Outcome(bool(lost), run, details={"count": len(lost)})
 
 
 def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:

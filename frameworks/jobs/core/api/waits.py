@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from frameworks.jobs.core.control import stuck, triggers
+from frameworks.jobs.core.control import outages, stuck, triggers
 from frameworks.jobs.core.placement import gangs, ranks
 from frameworks.jobs.core.placement.placer import Placer
-from frameworks.jobs.core.spec.job import SYSTEM
+from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
@@ -131,6 +131,8 @@ def _launched(job: Job) -> Iterator[Wait]:
             reason = f"{host} is unreachable, and the gang does not fit on the other agents"
         elif wait_s < math.inf:
             reason = f"{host} is unreachable, and replace_after is {duration_text(wait_s)}"
+        elif job.type == BATCH:
+            reason = outages.reason(job, attempt)
         elif attempt.reported == TASK_UNKNOWN:
             reason = f"the master does not know {host}; stop and start the job to give its task up"
         else:

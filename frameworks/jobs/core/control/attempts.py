@@ -53,7 +53,7 @@ def tend(s: State, job: Job, on_given_up: Callable[[State, Job, Attempt], None])
     for attempt in [each for each in job.attempts.values() if each.lost_s or each.stopping]:
         if attempt.lost_s:
             if not attempt.is_awaited and may_give_up(s, job, attempt):
-                _give_up(s, job, attempt)
+                give_up(s, job, attempt)
                 on_given_up(s, job, attempt)
                 s.journal.seal()
         elif attempt.stopped_round == s.round:
@@ -130,16 +130,16 @@ def kill(
 
 def may_give_up(s: State, job: Job, attempt: Attempt) -> bool:
     """Return whether the scheduler can stop waiting for a lost task to come back."""
-    if job.deleting or _is_cancelled(job, attempt):
+    run = job.runs.get(attempt.run)
+    if job.deleting or _is_cancelled(job, attempt) or (run and run.state == "succeeded"):
         return True
     if (wait_s := job.spec.replace_after_s) == math.inf:
-        # With replace_after = "never", the scheduler waits until the task's agent is marked gone.
-        # An agent that the master has forgotten (TASK_UNKNOWN) cannot be marked gone, so stopped
-        # jobs and system jobs stop waiting.
-        return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type == "system")
+        # TASK_UNKNOWN means that the agent has left the registry, as when its machine has returned
+        # under a new ID. Such an agent cannot be marked gone, so only a running service waits on.
+        return attempt.reported == TASK_UNKNOWN and (job.stopped or job.type != "service")
     # Do not wait for a task that was being stopped anyway, unless its run is still active. An
     # active gang replaces its stopped members, so `replace_after` applies to those members.
-    if attempt.stopping and all(run.number != attempt.run for run in job.active_runs):
+    if attempt.stopping and (run is None or run.end_s is not None):
         return True
     return attempt.confirmed and is_due(s, job, attempt.lost_s + wait_s)
 
@@ -152,7 +152,8 @@ def _is_cancelled(job: Job, attempt: Attempt) -> bool:
     return run.end_s is not None or index_sets.has(index_sets.unpack(run.cancelled), attempt.index)
 
 
-def _give_up(s: State, job: Job, attempt: Attempt) -> None:
+def give_up(s: State, job: Job, attempt: Attempt) -> None:
+    """Forget a lost attempt. Its task is killed if it returns, unless it is taken back."""
     framework = s.frameworks[attempt.framework_id]
     s.set_stale(framework, attempt.task_id, attempt.agent_id)
     if len(framework.stale) > MAX_STALE:

@@ -20,7 +20,13 @@ from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Version,
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.model.task_states import TASK_FINISHED, TASK_GONE, TASK_KILLED, TASK_UNREACHABLE
+from mesos_py.model.task_states import (
+    TASK_FAILED,
+    TASK_FINISHED,
+    TASK_GONE,
+    TASK_KILLED,
+    TASK_UNREACHABLE,
+)
 from mesos_py.scheduler.gang_verdict import Verdict, new_verdict
 from mesos_py.scheduler.outcomes import is_fault
 from mesos_py.v1.types_pb2 import TaskStatus
@@ -52,6 +58,9 @@ def on_end(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -
         leader_decides = spec.task.gang.until_leader_exits and attempt.index == 0
         completes = leader_decides or run.succeeded == run.instances
     ran = attempt.ran or status.HasField("exit_status")
+    if attempt.lost_s and spec.rerun and status.state == TASK_FAILED and is_fault(status):
+        # The member crashed while its agent was cut off, probably because it lost its peers.
+        status = UNREACHABLE
     retry = spec.retry_policy.after(status, run.failures, ran=ran)
     current = None if is_intact else Verdict(run.verdict)
     verdict = new_verdict(current, status, retry, failures=run.failures, completes_gang=completes)
@@ -111,6 +120,11 @@ def check_lost(s: State, job: Job, could_fit: CouldFit) -> None:
             attempt.message = f"{agent_name(attempt.host)} is unreachable"
             if not attempt.is_awaited:
                 on_end(s, job, run, attempt, UNREACHABLE)
+        elif run.verdict in (Verdict.FAILED, Verdict.RETRY):
+            # The other members probably crashed because they lost this one, so that uses no retry.
+            # The gang still waits for this member to end before it starts again.
+            attempt.message = f"{agent_name(attempt.host)} is unreachable"
+            on_end(s, job, run, attempt, UNREACHABLE)
 
 
 def settle(s: State, job: Job, run: Run) -> str:

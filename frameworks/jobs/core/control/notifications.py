@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from frameworks.jobs.core.control import attempts
+from frameworks.jobs.core.control import attempts, outages
 from frameworks.jobs.core.control import notification_texts as texts
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.outbox import Notification
@@ -29,6 +29,8 @@ _MIN_LEAD_S: Final = 600.0
 _PREEMPTION_S: Final = 3600.0
 # The master repeats the notice of a drain every second, and does not announce a cancellation.
 _DRAIN_NOTICE_S: Final = 10.0
+# Tasks that are lost within this time after a report belong to the same outage.
+_OUTAGE_S: Final = 3600.0
 _MAX_REASON_CHARS: Final = 300
 _ENDINGS: Final = {"succeeded": "has succeeded", "failed": "has failed"}
 
@@ -136,6 +138,26 @@ def watch_time_limits(s: State, job: Job) -> None:
             command = f"mesos-py job extend {texts.handle(job, job.runs[each.run])} 1h"
             _warn(s, job, each, f"reaches its time limit in {left}", f"To add time: {command}")
             s.journal.seal()
+
+
+def watch_outages(s: State, job: Job) -> None:
+    """Report a wait for an unreachable agent, even without `notify`, because it has no end."""
+    if not (s.outbox.channels and (lost := outages.awaited(job))):
+        return
+    latest, notified = max(lost, key=lambda each: each.lost_s), job.notified or {}
+    if "unreachable" in notified and latest.lost_s < notified["unreachable"][0] + _OUTAGE_S:
+        return
+    job.notified = notified | {"unreachable": [latest.lost_s, 0.0]}
+    s.save(job)
+    run = job.runs.get(latest.run)
+    details = [
+        f"Host: {latest.host}",
+        "The task may still be running there. If so, it continues when the agent returns.",
+        f"To run it again now: {outages.owner_command(texts.handle(job, run))}",
+        f"If the machine will not return, an operator runs: {outages.operator_command(latest)}",
+    ]
+    _post(s, job, run, "waits for an unreachable agent", details, is_warning=True)
+    s.journal.seal()
 
 
 def on_tried(s: State, taken: Notification, problem: str) -> None:

@@ -2,7 +2,7 @@
 
 Only runs without tasks are ended here, because `overlap = "skip"` forbids a second copy of a task.
 A task that is running, or may be running on a lost agent, must be ended by `timeout`,
-`replace_after` or the user.
+`replace_after`, the user or an operator.
 """
 
 from __future__ import annotations

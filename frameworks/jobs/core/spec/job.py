@@ -290,7 +290,9 @@ def _labels(value: object) -> dict[str, str]:
 def _replace_after(job: Mapping[str, Any], task: TaskSpec) -> float:
     # If nothing can replace a task, giving it up would only lose its work.
     is_irreplaceable = task.is_pinned or job["type"] == SYSTEM or job.get("rerun") is False
-    given = job.get("replace_after", "never" if is_irreplaceable else "0s")
+    # A batch task may still be writing its results. See `control.outages`.
+    must_run_once = job["type"] == BATCH and job.get("preemptible") is not True
+    given = job.get("replace_after", "never" if is_irreplaceable or must_run_once else "0s")
     if given == "never":
         return math.inf
     if task.volumes:

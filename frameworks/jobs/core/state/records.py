@@ -574,7 +574,7 @@ class Job:
     last_failure: dict[str, Any] | None = None
     # The owner of each deleted job that this job refers to, by name. See `naming.release`.
     bound_owners: dict[str, str] | None = None
-    # As `Run.notified`, for a job that has no runs.
+    # As `Run.notified`, for a job that has no runs, and for events that concern all runs.
     notified: dict[str, list[float]] | None = None
     # Why the latest notification was not sent.
     undelivered: str = ""

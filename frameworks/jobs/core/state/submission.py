@@ -88,6 +88,8 @@ class Submission:
     is_held: bool = False
     start_at_s: float = 0.0
     front_s: float = 0.0
+    # Who placed the hold, unless that was the owner.
+    held_by: str = ""
     # Among the owner's waiting submissions of one priority, a lower value goes first.
     nice: int = 0
     # The submission waits until fewer than `name_limit` of the owner's earlier submissions with its

@@ -21,9 +21,10 @@ class Progress:
         job: The submission's job, or None once the submission has ended.
         run: The job's active run, or None.
         live: The attempts by index. A gang is represented by its lowest-ranked live member.
+        lost: The attempts on unreachable agents, by index. Any lost member represents its gang.
     """
 
-    __slots__ = ("_retrying", "is_gang", "job", "live", "run", "submission")
+    __slots__ = ("_retrying", "is_gang", "job", "live", "lost", "run", "submission")
 
     def __init__(self, s: State, submission: Submission) -> None:
         self.submission = submission
@@ -32,10 +33,12 @@ class Progress:
         self.run = run if run is not None and run.end_s is None else None
         self.is_gang = bool(submission.hosts) or submission.members > 1
         self.live: dict[int, Attempt] = {}
+        self.lost: dict[int, Attempt] = {}
         self._retrying: set[int] = set()
         if job is not None and (job.attempts or job.retries):
             self.live = {each.index: each for each in job.attempts.values() if each.run == RUN}
             self._retrying = {each.index for each in job.retries.values() if each.run == RUN}
+            self.lost = {0 if self.is_gang else i: a for i, a in self.live.items() if a.lost_s}
             if self.is_gang and self.live:
                 self.live = {0: self.live[min(self.live)]}
 

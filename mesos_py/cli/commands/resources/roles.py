@@ -163,13 +163,13 @@ def _percent(fraction: float | None) -> str:
 @click.option(
     "--default-time-limit",
     type=TIME_LIMIT,
-    help="Time limit of batch work that sets none.  [default: the maximum]",
+    help="Time limit of GPU services, and of batch work that sets none.  [default: the maximum]",
 )
 @click.option("--max-time-limit", type=TIME_LIMIT, help="Longest time limit of batch work.")
 @click.option(
     "--max-gpu-idle",
     type=DURATION,
-    help="Stop batch work that has not used its GPUs for this long, if other work waits.",
+    help="Stop work that has not used its GPUs for this long, if other work waits.",
 )
 @click.option("--user-limit", metavar="AMOUNTS", help="Maximum resources of one user.")
 @click.option(

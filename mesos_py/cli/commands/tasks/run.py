@@ -452,6 +452,9 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
     )
     framework.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
     framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
+    if not job.spec.preemptible:
+        # The master then reports a task on a cut-off agent as unreachable, and the run waits.
+        framework.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
     if count_gpus(job.spec.each.scalars):
         framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
     else:

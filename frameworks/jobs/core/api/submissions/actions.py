@@ -11,7 +11,7 @@ from frameworks.jobs.core.api import access, changes, starting
 from frameworks.jobs.core.api.inputs import body_of, number_of
 from frameworks.jobs.core.api.submissions import queries, updating
 from frameworks.jobs.core.api.views import Json
-from frameworks.jobs.core.control import attempts, gangs
+from frameworks.jobs.core.control import attempts, gangs, outages
 from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
@@ -150,15 +150,18 @@ def _requeue(call: _Call) -> Json:
             raise Conflict(f"submission {name} is being stopped; wait until it has ended")
     ended = call.in_state("failed", "cancelled") if only_failed else call.in_state(*ENDED)
     live = [] if only_failed else call.tasks()
+    lost = [each for each in live if each.lost_s]
     if call.progress.is_gang and run.end_s is None:
         if live or ended:
             gangs.restart(s, job, run, Attempt.REQUEUED)
+        outages.requeue(s, job, lost)
         return {"count": int(bool(live or ended))}
     whole_gang = index_sets.span(0, run.instances) if call.progress.is_gang else 0
     if chosen := ended and (whole_gang or index_sets.of(ended)):
         reruns.check(job, run, chosen)
     for each in live:
         attempts.stop(s, job, each, Attempt.REQUEUED)
+    outages.requeue(s, job, lost)
     if chosen:
         starting.rerun(s, call.caller, job, run, chosen)
     return {"count": len(ended) + len(live)}
@@ -198,15 +201,19 @@ def _control(call: _Call, *, must_wait: bool = True, **values: object) -> Json:
 
 
 def _hold(call: _Call) -> Json:
-    return _control(call, is_held=True)
+    held_by = call.progress.submission.held_by or holds.holder(call.caller, call.job)
+    return _control(call, is_held=True, held_by=held_by)
 
 
 def _release(call: _Call) -> Json:
-    return _control(call, must_wait=False, is_held=False, start_at_s=0.0)
+    holds.require_release(call.caller, call.job)
+    return _control(call, must_wait=False, is_held=False, held_by="", start_at_s=0.0)
 
 
 def _defer(call: _Call) -> Json:
-    return _control(call, is_held=False, start_at_s=holds.start_time(call.body.get("start_at")))
+    holds.require_release(call.caller, call.job)
+    start_at_s = holds.start_time(call.body.get("start_at"))
+    return _control(call, is_held=False, held_by="", start_at_s=start_at_s)
 
 
 def _front(call: _Call) -> Json:

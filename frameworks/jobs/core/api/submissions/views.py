@@ -7,6 +7,7 @@ from typing import Final
 
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.control import outages
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.results import usage_view
 from frameworks.jobs.core.state.state import State
@@ -43,6 +44,8 @@ class Viewer:
         cause, view["message"] = "", submission.message
         if progress.job is not None and progress.run is not None:
             cause, view["message"] = self._wait(progress.job)
+        if progress.job is not None and (lost := outages.awaited(progress.job)):
+            view["message"] = outages.reason(progress.job, lost[0])
         job = self._s.ledger.job_of(submission)
         if any(warnings := (submission.outputs_warning, job.undelivered if job else "")):
             view["warning"] = "; ".join(filter(None, warnings))
@@ -128,6 +131,8 @@ def _header(submission: Submission) -> Json:
         view["end_time"] = submission.end_s
     if submission.start_at_s:
         view["start_at"] = submission.start_at_s
+    if submission.held_by:
+        view["held_by"] = submission.held_by
     if submission.nice:
         view["nice"] = submission.nice
     if submission.details:
@@ -145,6 +150,8 @@ def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> J
         restarts = progress.run.restarts
     if (attempt := progress.live.get(index)) is not None:
         view |= _live(submission, attempt)
+        if lost := progress.lost.get(index):
+            view |= {"cause": "unreachable", "message": f"{agent_name(lost.host)} is unreachable"}
         notice, until_s = attempt.notice
         if wall_s < until_s and attempt.is_up:
             view["message"] = notice
@@ -174,9 +181,7 @@ def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> J
 
 def _live(submission: Submission, attempt: Attempt) -> Json:
     cause, message = None, attempt.stopping or attempt.message
-    if attempt.lost_s:
-        cause, message = "unreachable", f"{agent_name(attempt.host)} is unreachable"
-    elif attempt.paused or not attempt.ran:
+    if attempt.paused or not attempt.ran:
         cause = "paused" if attempt.paused else "starting"
     return _present({"cause": cause, "timeout": attempt.extended_s or None}) | {
         "hosts": list(submission.hosts or [attempt.host]),
