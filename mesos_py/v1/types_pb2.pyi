@@ -6054,10 +6054,12 @@ class RolePolicy(_message.Message):
     """Highest first, if the allocator supports priorities. Default: 0."""
     user_jobs: _builtins.int
     default_time_limit: _builtins.float
-    """The time limit of a task that has none, and the longest one, in seconds. Services are exempt."""
+    """The time limit of a task that has none, and the longest one, in seconds. Services without GPUs
+    are exempt.
+    """
     max_time_limit: _builtins.float
     max_gpu_idle: _builtins.float
-    """Waiting work may preempt a batch task that has not used its GPUs for this many seconds."""
+    """Waiting work may preempt a task that has not used its GPUs for this many seconds."""
     @_builtins.property
     def guarantees(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]:
         """Scalar resources guaranteed to the role and its descendants."""

@@ -72,6 +72,8 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
         notifications.on_ran(s, job, job.attempts[task_id])
     if job is None:
         _on_unknown_task(s, framework, status)
+    elif _has_ended_unexplained(job, job.attempts[task_id], status):
+        _on_end(s, job, job.attempts[task_id], _INTERRUPTED)
     elif status.state not in states.TERMINAL:
         _on_progress(s, job, job.attempts[task_id], status)
     elif _lacks_reason(attempt := job.attempts[task_id], status):
@@ -94,6 +96,15 @@ def _lacks_reason(attempt: Attempt, status: TaskStatus) -> bool:
         and status.state in (states.TASK_FAILED, states.TASK_KILLED)
         and not (status.uuid or attempt.stopping or attempt.reported == status.state)
     )
+
+
+def _has_ended_unexplained(job: Job, attempt: Attempt, status: TaskStatus) -> bool:
+    """Return whether a batch task has ended, and its agent was lost before it reported why.
+
+    The task cannot be running, so it may run again without waiting for the agent.
+    """
+    is_lost = status.state == states.TASK_UNREACHABLE
+    return is_lost and attempt.reported in states.TERMINAL and job.type == BATCH and job.spec.rerun
 
 
 def _on_unknown_task(s: State, framework: Framework, status: TaskStatus) -> None:

@@ -228,6 +228,8 @@ def add_unreachable(c: Cluster, expected: ExpectedAgent, since: Now) -> Agent:
         registered=None,
         unreachable=since,
     )
+    # A new agent at this address replaces this one, which ends the wait for its tasks.
+    c.addresses.put(agent.agent_id, info)
     c.unreachable[agent.agent_id] = None
     draining.restore(c, agent)
     return agent

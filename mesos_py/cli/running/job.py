@@ -598,7 +598,8 @@ class Job:
         pause_text = self._track_outage(instance, status) or status.warning or pause_text
         instance.wait_reason, conflict = status.wait_reason, self._track_digest(status)
         is_abandoned = self.given_up is not None and instance.index in self.unreachable
-        if status.state not in TERMINAL and not is_abandoned:
+        # TASK_UNKNOWN means that the agent has left the cluster, or has returned under a new ID.
+        if not (status.state in TERMINAL or status.state == TASK_UNKNOWN or is_abandoned):
             text = f"out of memory: {status.message}" if oom else short_name(status.state)
             return Heard(
                 instance,
@@ -640,17 +641,15 @@ class Job:
     def _track_outage(self, instance: Instance, status: TaskStatus) -> str:
         """Return a message if an instance's agent has become unreachable or returned, or ""."""
         old = self.unreachable.pop(instance.index, None)
-        if status.state not in (TASK_UNREACHABLE, TASK_UNKNOWN):
+        if status.state != TASK_UNREACHABLE:
             return "" if old is None else "continues, because its agent has returned"
         self.unreachable[instance.index] = status
-        if old is not None and old.state == status.state:
+        if old is not None:
             return ""
-        advice = "to run it again, interrupt this command and repeat it"
-        if status.state == TASK_UNKNOWN:
-            return f"waits for its agent, which the master does not know; {advice}"
         return (
-            "waits for its agent, which is unreachable and may still run the task; "
-            f"{advice}, or as an operator use `mesos-py gone {instance.hostname}`"
+            "waits for its agent, which is unreachable and may still run the task; to run it "
+            "again, interrupt this command and repeat it, or as an operator use "
+            f"`mesos-py gone {instance.hostname}`"
         )
 
     def _track_digest(self, status: TaskStatus) -> str:

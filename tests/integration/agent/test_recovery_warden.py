@@ -125,13 +125,13 @@ async def test_warden_kills_tasks_after_the_agent_recovery_timeout(master, host)
     assert (await master.status("t", pb.TASK_FAILED)).exit_status.signal == signal.SIGKILL
 
 
-async def test_warden_exits_after_its_last_task_if_the_work_dir_was_removed(master, host):
-    """Check that the warden does not retry forever when it cannot persist exit statuses."""
+async def test_warden_kills_its_tasks_and_exits_if_the_work_dir_was_removed(master, host):
+    """No agent can recover the tasks, and the warden cannot persist their exit statuses."""
     agent = await host.start()
     master.run(command("t", "exec sleep 600"))
-    pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
+    await master.status("t", pb.TASK_RUNNING)
     warden = warden_of(agent)
     await host.kill()
     shutil.rmtree(host.work_dir)
-    os.kill(pid, signal.SIGKILL)
     await until_gone(warden)
+    assert processes_of("t") == []

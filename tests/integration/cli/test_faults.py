@@ -74,22 +74,24 @@ def test_run_survives_a_master_restart_without_losing_output(cluster, tmp_path):
                 process.communicate()
 
 
-def test_run_exits_4_when_its_task_is_lost_with_the_agent(hasty):
-    agent = hasty.start_agent()
+def test_run_waits_for_a_lost_agent_and_exits_4_once_it_is_marked_gone(hasty):
+    agent = hasty.start_agent("away")
     run = start(hasty, "run", "--no-rerun", "echo one; sleep 600")
     assert first_line(run) == b"one\n"
     agent.kill()
+    assert any(b"`mesos-py gone away`" in line for line in run.stderr)
+    assert hasty.cli("gone", "--yes", "away").code == 0
     _, err = run.communicate(timeout=LIMIT_S)
     assert run.returncode == 4
-    assert b"LOST" in err
+    assert b"GONE_BY_OPERATOR" in err
     until(lambda: hasty.strays() == [])
 
 
 @pytest.mark.extended
-def test_run_retries_a_lost_task_on_another_agent(hasty, tmp_path):
+def test_preemptible_run_retries_a_lost_task_on_another_agent(hasty, tmp_path):
     first = hasty.start_agent("first")
     command = f"echo attempt $MESOS_PY_ATTEMPT; {holding(tmp_path)}"
-    run = start(hasty, "run", "--retry", "1", command)
+    run = start(hasty, "run", "--preemptible", command)
     assert first_line(run) == b"attempt 0\n"
     hasty.start_agent("second")
     first.kill()

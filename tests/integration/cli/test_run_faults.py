@@ -123,9 +123,9 @@ def test_run_output_survives_restarts_of_master_and_agent(tmp_path):
     assert first + rest == numbers(200_000)
 
 
-def test_run_retries_a_task_lost_during_a_failover(tmp_path):
+def test_run_repeats_a_task_lost_during_a_failover_once_its_agent_is_gone(tmp_path):
     with Cluster(tmp_path, agent_reregister_timeout="1s") as cluster:
-        agent = cluster.start_agent()
+        agent = cluster.start_agent("a")
         command = "echo $MESOS_PY_ATTEMPT; [ $MESOS_PY_ATTEMPT = 1 ] || exec sleep 600"
         with run(cluster, "--retry", "1", command) as process:
             assert process.stdout.readline() == b"0\n"
@@ -133,9 +133,11 @@ def test_run_retries_a_task_lost_during_a_failover(tmp_path):
             agent.kill()
             cluster.master.start()
             cluster.start_agent("b")
+            assert any(b"waits for its agent" in line for line in process.stderr)
+            assert cluster.cli("gone", "--yes", "a").code == 0
             out, err = process.communicate(timeout=LIMIT_S)
     assert (process.returncode, out) == (0, b"1\n"), err
-    assert b"LOST" in err
+    assert b"GONE_BY_OPERATOR" in err
 
 
 @pytest.fixture(scope="module")

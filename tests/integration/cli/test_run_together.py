@@ -85,14 +85,14 @@ def test_gang_is_relaunched_if_a_failover_started_only_part_of_it(tmp_path):
 
 
 @pytest.mark.extended
-def test_old_member_is_killed_when_its_agent_returns(tmp_path):
+def test_old_member_of_a_preemptible_gang_is_killed_when_its_agent_returns(tmp_path):
     with (
         Cluster(tmp_path, agent_reregister_timeout="1s") as cluster,
         Proxy(cluster.address) as link,
     ):
         cluster.start_agent("a", SMALL)
         cluster.start_agent("b", SMALL, master=link.address)
-        with gang(cluster, "--retry", "1", f"{MEMBER}; exec sleep 600") as process:
+        with gang(cluster, "--preemptible", f"{MEMBER}; exec sleep 600") as process:
             old = started(process, 0)
             link.cut()
             cluster.start_agent("c", SMALL)

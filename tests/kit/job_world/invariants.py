@@ -45,7 +45,8 @@ class Rules:
             self.surge, self.unavailable = 0, max(1, self.unavailable)
         self.canary = update.get("canary", 0)
         self.drain_s = float(job.get("drain", "5s").removesuffix("s")) if ports else 0
-        never = "volume" in job or job.get("replace_after") == "never"
+        waits = job["type"] == "batch" and not job.get("preemptible")
+        never = "volume" in job or job.get("replace_after", "never" if waits else "") == "never"
         self.at_most_once = never and (job["type"] == "batch" or not self.surge + self.canary)
 
     def allows(self, host):

@@ -61,7 +61,14 @@ def test_finder_includes_unready_tasks_and_ignores_foreign_ones_with_the_same_pr
 )
 def test_missing_output_exits_with_5_after_the_rest_is_printed(capfdbinary, count, first, message):
     run = {"run": 1, "state": "succeeded", "instances": count, "succeeded": count, "failed": 0}
-    job = {"type": "batch", "task_prefix": "a.", "runs": [run], "tasks": [], "framework_ids": []}
+    job = {
+        "type": "batch",
+        "waits": [],
+        "task_prefix": "a.",
+        "runs": [run],
+        "tasks": [],
+        "framework_ids": [],
+    }
     job["ended"] = [row("a.1.0.x"), row("a.1.1.y", 1)]
     client = operator()
     client.read_log.side_effect = [first, [], [LogPart(0, b"rest")], []]
@@ -83,6 +90,7 @@ def test_missing_output_exits_with_5_after_the_rest_is_printed(capfdbinary, coun
 )
 def test_streams_stay_apart_unless_only_one_is_selected(capfdbinary, stdout, stderr, wanted):
     job = {"type": "service", "task_prefix": "a.", "runs": [], "ended": [], "instances": 1}
+    job["waits"] = []
     job["tasks"] = [row("a.0.0.x", state="running")]
     client = operator()
     client.read_log = lambda *ids, offset: [LogPart(0, ids[-1].encode())]
@@ -94,7 +102,14 @@ def test_streams_stay_apart_unless_only_one_is_selected(capfdbinary, stdout, std
 @pytest.mark.parametrize(("earlier", "prefix"), [(False, b"6_2"), (True, b"6_2.x")])
 def test_submission_output_is_prefixed_with_number_and_index(capfdbinary, earlier, prefix):
     run = {"run": 1, "state": "running", "instances": 3, "succeeded": 0, "failed": 0}
-    job = {"type": "batch", "task_prefix": "a.", "runs": [run], "tasks": [], "framework_ids": []}
+    job = {
+        "type": "batch",
+        "waits": [],
+        "task_prefix": "a.",
+        "runs": [run],
+        "tasks": [],
+        "framework_ids": [],
+    }
     job["ended"] = [row("a.1.2.x", 2, "killed") | {"message": "Preempted"}]
     client = operator()
     client.read_log.side_effect = [[LogPart(0, b"epoch 1\n")], []]
@@ -107,6 +122,7 @@ def test_submission_output_is_prefixed_with_number_and_index(capfdbinary, earlie
 
 def test_tail_of_a_growing_log_prints_only_the_requested_lines(capfdbinary, monkeypatch):
     job = {"type": "service", "task_prefix": "a.", "runs": [], "ended": [], "instances": 1}
+    job["waits"] = []
     job["tasks"] = [row("a.0.0.x", state="running")]
     # The log had three lines when the command measured it.
     monkeypatch.setattr("mesos_py.cli.commands.tasks.logs.end_of", lambda *_: 6)

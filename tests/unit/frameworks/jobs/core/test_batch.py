@@ -112,10 +112,12 @@ def test_drain_reruns_only_the_killed_index_without_using_a_retry():
     assert indices(world) == [0, 1, 1]
 
 
-@pytest.mark.parametrize(("replace_after", "launches"), [("0s", 2), ("never", 1)])
-def test_partition_repeats_an_index_unless_replace_after_is_never(replace_after, launches):
+@pytest.mark.parametrize(
+    ("fields", "launches"), [({"replace_after": "0s"}, 2), ({"replace_after": "never"}, 1), ({}, 1)]
+)
+def test_partition_repeats_an_index_only_after_a_finite_replace_after(fields, launches):
     world = World()
-    world.apply(batch(replace_after=replace_after))
+    world.apply(batch(**fields))
     world.run_for(1)
     host = world.alive()[0].host
 

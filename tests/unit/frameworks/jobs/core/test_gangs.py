@@ -94,6 +94,11 @@ def test_interruption_restarts_the_gang_without_using_a_retry(event, peer_crashe
     world.run_for(1)
     if peer_crashes:
         first[0].exit(1)
+    if event == "partition":
+        world.run_for(60)
+        assert world.launches() == first
+        host.reboot(down_s=3600)
+        world.mark_gone(host)
 
     members(world, 1)
     assert world.status("work")["failures"] == 0

@@ -123,8 +123,8 @@ def test_idle_job_is_reclaimed_after_a_failover(world, jobs):
     assert world.finish(jobs[0]) == "failed"
 
 
-def test_service_and_array_with_only_its_own_elements_waiting_are_kept(world, host):
-    world.deploy(service(gpus=1, role="lab"))
+def test_exempt_service_and_array_with_only_its_own_elements_waiting_are_kept(world, host):
+    world.deploy(service(gpus=1, role="serving"))
     start(world, "idle", "ann", instances=3)
     world.run_for(4000)
     assert world.gpu_states() == ["idle", "idle"]

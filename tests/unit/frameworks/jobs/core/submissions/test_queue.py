@@ -207,7 +207,7 @@ def test_task_that_fits_beside_the_booked_work_can_be_extended(cpus, fits_beside
     assert world.column(number, "timeout") == [7200 if fits_beside else None]
 
 
-def test_inherited_default_limit_ends_submissions_and_named_jobs_but_not_services(world):
+def test_inherited_default_limit_ends_submissions_and_named_jobs_but_not_cpu_services(world):
     set_limits(world, "lab", default_time_limit=60, max_time_limit=120)
     number = world.submit("long", role="lab/a")
     world.apply(batch(command="long", role="lab/a"))
