@@ -459,7 +459,7 @@ class Runner:
         exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
         lost = outcome.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
         may_repeat = outcome.again or (outcome.ended and self._job.spec.together is not None)
-        if may_repeat and (is_maintenance(status) or not outcome.ran):
+        if may_repeat and (lost or is_maintenance(status) or not outcome.ran):
             self._copies.excuse(task_id)
         if status.outputs_warning:
             self._warn(f"warning: {title}: {status.outputs_warning}")
