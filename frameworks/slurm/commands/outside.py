@@ -69,6 +69,8 @@ class _Session:
         self._number, self._task_id, self._link = number, record.task_id or "", link.Link()
         self._argv = [*host.python_command("session"), os.urandom(8).hex(), "last" * is_last]
         self._is_over, self._interrupted_s = False, 0.0
+        # The explanation that was last printed for an unreachable agent.
+        self._outage = ""
 
     async def run(self, request: Request) -> int:
         loop = asyncio.get_running_loop()
@@ -141,5 +143,8 @@ class _Session:
         with contextlib.suppress(Unavailable):
             found = cluster.query(lambda client: client.submission(self._number))
             record = found.records[self._number - found.number]
+            if record.cause == "unreachable" and found.message != self._outage:
+                complain("srun", f"job {self._number} {found.message}", "warning")
+            self._outage = found.message if record.cause == "unreachable" else ""
             return record.end_time is not None or record.task_id != self._task_id
         return False

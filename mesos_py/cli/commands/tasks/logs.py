@@ -12,7 +12,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import completers
 from mesos_py.cli.options import SIZE, with_master
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, NotFound, Unavailable
 from mesos_py.model.task_output import describe_gap
 
 if TYPE_CHECKING:
@@ -88,9 +88,7 @@ def copy(
     end: int | None = None,
 ) -> bool:
     """Copy a sandbox file to stdout and report gaps on stderr. Return True if it was complete."""
-    parts = client.read_log(
-        task.framework_id.value, task.task_id.value, name, offset=offset, follow=follow
-    )
+    parts = _read(client, task, name, offset, follow=follow)
     out = sys.stdout.buffer
     complete = True
     for part in parts_before(end, parts):
@@ -102,6 +100,28 @@ def copy(
         out.write(part.data)
         out.flush()
     return complete
+
+
+def _read(
+    client: OperatorClient, task: Task, name: str, offset: int, *, follow: bool
+) -> Iterator[LogPart]:
+    """Yield a file's parts. With `follow`, continue after an outage of a job's agent."""
+    from mesos_py.cli.outages import await_agent
+    from mesos_py.model.task_states import TASK_UNREACHABLE
+
+    if follow and task.state == TASK_UNREACHABLE:
+        await_agent(client, task)
+    ids = task.framework_id.value, task.task_id.value
+    while True:
+        try:
+            for part in client.read_log(*ids, name, offset=offset, follow=follow):
+                offset = part.offset + len(part.data)
+                yield part
+        except (NotFound, Unavailable):
+            if not (follow and await_agent(client, task)):
+                raise
+        else:
+            return
 
 
 def parts_before(end: int | None, parts: Iterable[LogPart]) -> Iterator[LogPart]:
