@@ -2,8 +2,8 @@
 
 This is the reservation step of EASY backfilling (Lifka, JSSPP 1995), and it kills no task. The
 start time is certain if tasks with time limits will free enough resources. Otherwise the start is
-an estimate, which assumes that each task without a limit is halfway through its run. Services are
-never expected to exit.
+an estimate, which assumes that each task without a limit is halfway through its run. A service
+without a time limit is never expected to exit.
 
 A booking keeps free resources idle only while its start is *near*. Suppose that a job needs all 8
 GPUs of a server on which one GPU has been training for three days. The start is three days away, so
@@ -416,11 +416,9 @@ def _releases(model: Model, wait: Wait, sites: Sequence[Site]) -> Iterator[_Rele
             may_yield = task.since_s > wait.lends_s and is_preemptible(task.cost)
             if may_yield and yields_to_booking(model, wait, model.units.unit_of(task)):
                 yield _Release(now_s, False, task, site)
-            elif task.unit.service:
-                continue
             elif task.until_s < math.inf:
                 yield _Release(task.until_s, False, task, site)
-            else:
+            elif not task.unit.service:
                 # The task's start time may be unknown.
                 age_s = now_s - task.since_s if task.since_s > -math.inf else 0.0
                 yield _Release(now_s + age_s, True, task, site)
@@ -430,10 +428,10 @@ def _releases(model: Model, wait: Wait, sites: Sequence[Site]) -> Iterator[_Rele
 
 
 def _placed(model: Model, site: Site) -> Iterator[Tenant]:
-    """Yield the batch tasks that this scheduling pass placed on an agent, as if just started."""
+    """Yield the finite tasks that this scheduling pass placed on an agent, as if just started."""
     for booking in site.placed:
         wait, agent_id = booking.wait, site.agent.agent_id
-        if not wait.need.service:
+        if wait.need.max_task_s or not wait.need.service:
             task = Tenant(*wait.contender.pair, "", wait.need.resources, model.now_s)
             cost = 0.0 if model.is_guest(wait) else None
             yield replace(task, cost=cost, agent_id=agent_id, until_s=model.ends_s(wait))

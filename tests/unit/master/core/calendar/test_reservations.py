@@ -1,5 +1,7 @@
 """Advance reservations in the master's core: checks, placement, moves, storage and status."""
 
+import math
+
 import pytest
 
 from master.core.agents import draining
@@ -399,3 +401,25 @@ def test_new_leader_skips_a_damaged_record_and_removes_an_ended_reservation(worl
     settle(successor)
     assert not successor.cluster.calendar
     assert successor.cluster.counters["dropped/registry-record-damaged"] == 1
+
+
+def test_reservation_without_an_end_lasts_until_it_is_deleted_and_survives_a_failover(world):
+    given = reservation(world.clock.wall_s, hosts=["a"], in_s=0)
+    given.ClearField("end")
+    create = cal.Create(reservation=given)
+    reservations.create(world.cluster, create, lambda _: None, world.clock.now())
+    world.stored()
+    world.advance(1000 * HOUR)
+    assert [each.end_s for each in windows(world, world.agents["a"])] == [math.inf]
+    with pytest.raises(Conflict, match="without an end"):
+        book(world, "later", hosts=["a"], in_s=9000 * HOUR)
+    assert world.successor().cluster.calendar.by_name["demo"].end_s == math.inf
+
+
+def test_preemptible_task_is_not_in_the_way_of_a_new_reservation(world):
+    framework, task = world.framework("f", role="other"), world.task("t", text="cpus:4;mem:32")
+    world.stored()
+    task.revocation_cost = 0
+    framework.launch(next(each for each in framework.offers() if each.hostname == "a"), task)
+    book(world, hosts=["a"])
+    assert status(world).obstacle_count == 0

@@ -28,7 +28,6 @@ def test_waiting_work_starts_at_the_time_limit_and_the_service_returns_afterward
     assert (status["state"], status["failures"]) == ("running", 0)
 
 
-@pytest.mark.xfail(reason="the allocator does not yet plan with the time limits of services")
 def test_large_job_starts_although_the_instances_end_at_different_times(world):
     world.add_gpu_host(2)
     set_limits(world, "lab", max_time_limit=100)

@@ -14,7 +14,6 @@ HOUR = ("--duration", "1h")
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
-        (("--hosts", "a"), "--duration or --end"),
         (("--hosts", "a", *HOUR, "--end", "+2h"), "but not both"),
         (HOUR, "--hosts, --resources or both"),
         (("--hosts", "a", "--duration", "0s"), "--duration: '0s': must put the end after"),
@@ -61,3 +60,10 @@ def test_command_that_makes_a_reservation_short_says_so(master, cli, command):
     ended = cli(*command.split())
     note = "note: advance reservation 'demo' is now short by 1 of 1: host0 is taken\n"
     assert (ended.code, ended.err) == (0, note)
+
+
+def test_reservation_without_a_duration_has_no_end(master, cli):
+    master.agents.append(fake.agent(0))
+    assert cli(*CREATE, "--hosts", "host0").out.endswith(" until it is deleted\n")
+    master.reservations = [Status(reservation={"name": "demo", "hosts": ["host0"]})]
+    assert "no end" in cli("calendar", "list").out
