@@ -90,7 +90,7 @@ def command_task(
         max_completion_s: Time limit (`max_completion_time`), after which the task is killed and
             ends as TASK_FAILED; see `is_overdue`.
         revocation_cost: Seconds of work that a kill would lose. Defaults to the run time. Pass 0
-            for a preemptible task, which is stopped for a fair share at any age.
+            for a preemptible task, which may be stopped for a fair share.
         unit: The task's priority, gang, service, and the name of the `Need` that it fulfills.
         stop: The result of `ordered_stop`. Without it, the task's whole process group gets SIGTERM.
 

@@ -99,7 +99,7 @@ class ClusterExecutor(Executor):
             resources: Other resources per worker, such as `{"fpgas": 1}`.
             time_limit: How long each call may run. Waiting for a worker does not count.
             rerun: Whether a call runs again after its worker is preempted or lost.
-            preemptible: Whether workers of any age give way to other work that is within its
+            preemptible: Whether workers give way to other work that is within its
                 share. Pass False for long calls. Defaults to the value of `rerun`.
             initializer: A function that each worker process runs before its first call.
             initargs: The arguments of `initializer`.

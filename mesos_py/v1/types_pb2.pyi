@@ -2539,7 +2539,7 @@ class TaskInfo(_message.Message):
     """Set by the master if the task uses capacity set aside for short tasks."""
     revocation_cost: _builtins.float
     """The seconds of work that a kill would lose. Default: the task's run time. Below 60, the task
-    is cheap, and is preempted for a fair share at any age.
+    is preemptible, which means that a fair share may stop it.
     """
     venv: _builtins.bool
     """Only for a command task without an image: run in a virtual environment with the packages that

@@ -1,4 +1,4 @@
-"""Run the examples of "How the cluster is shared", except the one that takes a minute."""
+"""Run the examples of "How the cluster is shared"."""
 
 import contextlib
 import re
@@ -48,7 +48,7 @@ def run(tmp_path):
         yield start
 
 
-def test_second_user_preempts_young_tasks_as_documented(run):
+def test_second_user_waits_for_tasks_that_are_not_preemptible_as_documented(run):
     sweep, report = examples("Two users")
     run(*sweep)
     run(*report)

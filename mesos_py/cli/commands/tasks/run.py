@@ -160,8 +160,8 @@ _JOB_ENTRY_POINTS: Final = {"detach": "frameworks.jobs.cli.detach:submit"}
 @click.option(
     "--preemptible",
     is_flag=True,
-    help="Let other work preempt the instances at any age to get its share. They restart without "
-    "using a retry.",
+    help="Let other work preempt the instances, which may then use anything idle. They restart "
+    "without using a retry.",
 )
 @pause_option
 @click.option(
