@@ -518,7 +518,7 @@ class Place:
         need: The name of the `Need`.
         booked_s: The monotonic time of the booking. An earlier booking is served first.
         is_promised: Whether time limits guarantee the start.
-        agent_ids: The agents on which free resources are kept for the work.
+        agent_ids: The booked agents.
         lends_s: Preemptible tasks that start after this time yield to the work.
     """
 
@@ -828,6 +828,9 @@ class Allocator(ABC):
     def places(self) -> Sequence[Place]:
         """Return the places that the last cycle has booked, for the master to store."""
         return ()
+
+    def await_places(self, *, is_missing: bool) -> None:  # noqa: B027 (optional to override)
+        """Note whether stored places have yet to be restored. If so, promise no new start."""
 
     def restore_place(self, place: Place) -> None:  # noqa: B027 (optional to override)
         """Give a place back to work that was declared again after a restart."""

@@ -544,6 +544,10 @@ class Engine(Allocator):
     def places(self) -> Sequence[Place]:
         return self.scheduler.places
 
+    def await_places(self, *, is_missing: bool) -> None:
+        self.roster.awaits_places = is_missing
+        self.scheduler.is_stale = True
+
     def restore_place(self, place: Place) -> None:
         self.scheduler.waits.restored.append(place)
         self.scheduler.is_stale = True

@@ -278,6 +278,8 @@ class Roster:
         # The policies that set `user_limit` or `user_jobs`, by role.
         self.user_caps: dict[str, RolePolicy] = {}
         self.past = Past({})
+        # Whether work that had booked a start before a restart has yet to be declared again.
+        self.awaits_places = False
         # Incremented when the active contenders or a policy change.
         self.version = 0
         for role, policy in options.policies.items():

@@ -213,7 +213,7 @@ class Places(_message.Message):
         """Preemptible tasks that start after this Unix time yield to the work. May be infinite."""
         @_builtins.property
         def agent_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-            """The agents on which free resources are kept for the work."""
+            """The booked agents."""
 
         def __init__(
             self,

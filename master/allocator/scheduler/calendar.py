@@ -15,6 +15,7 @@ from master.allocator.quantities import Quantities, add, least, subtract, withho
 from master.allocator.roles import Contender
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
@@ -82,6 +83,10 @@ class Booking:
     def is_for(self, contender: Contender, need_name: str = "") -> bool:
         """Return whether the booking is for the framework and, if given, for the named `Need`."""
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
+
+    def lends_to(self, task: Tenant) -> bool:
+        """Return whether a running task is a guest, whose resources the booking counts on."""
+        return task.since_s > self.wait.lends_s and is_preemptible(task.cost)
 
     def is_left_to(self, contender: Contender) -> bool:
         """Return whether the booking is `OPEN` and the framework may take its resources."""

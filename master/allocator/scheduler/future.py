@@ -154,11 +154,7 @@ class Booker:
             # booking would needlessly withhold resources from other roles.
             return
         verdict.keeps_booking, verdict.is_near = True, self._is_near(wait, search)
-        # A small task gives its place to a user who holds less, unless there can be no such user.
-        is_lowest = not (model.policy.roster.past or any(self._held_by_user(wait).values()))
-        is_firm = wait.is_promised or is_lowest or not verdict.is_small
-        is_clear = not any(self._runs_into_window(wait, each) for each in search.bookings)
-        verdict.is_promised = first.is_certain and is_firm and is_clear
+        verdict.is_promised = first.is_certain and self._may_promise(wait, verdict, search.bookings)
         self._lend(wait, verdict, search.bookings)
         if is_reviewed:
             change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
@@ -178,6 +174,16 @@ class Booker:
             for booking in search.bookings:
                 booking.kept, booking.charged, booking.slack = {}, {}, {}
         model.book(search.bookings)
+
+    def _may_promise(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> bool:
+        """Return whether no other waiting work or scheduled period can delay a certain start."""
+        if any(self._runs_into_window(wait, each) for each in bookings):
+            return False
+        roster = self._model.policy.roster
+        if wait.is_promised or roster.awaits_places:
+            return wait.is_promised
+        # A small task gives its place to a user who holds less, unless there can be no such user.
+        return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))
 
     def _runs_into_window(self, wait: Wait, booking: Booking) -> bool:
         """Return whether the booked start meets a reservation or maintenance that one now misses.

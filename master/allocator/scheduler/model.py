@@ -304,9 +304,10 @@ class Model:
             items = usable_by(wait.contender, total((site.unallocated, *freed)))
             if not items.contains(Resources({}, size.ranges, size.sets)):
                 return "nothing-free"
-        if coming and future is not None and future.is_certain:
-            outlasts = not self.passes(wait, future)
-            if outlasts and not covers(future.slack, size.scalars):
+        if coming and future is not None and not self.passes(wait, future):
+            # What a guest of the booking frees goes back to the booking.
+            is_kept = future.is_certain or any(map(future.lends_to, site.stopped))
+            if is_kept and not covers(future.slack, size.scalars):
                 return "held"
         amounts = self._unreserved_part(wait, site)
         refusal = self.refusal(wait, site, amounts, is_moved=coming or is_borrowing)
@@ -443,8 +444,9 @@ class Model:
             self._add(site.coming, task.reusable.scalars, 1)
             if site.borrowed or unit in self.lenders:
                 self._repay(site, cpus_of([task]), is_lender=unit in self.lenders)
-            if site.future is not None and task.until_s > site.future.start_s:
-                self._add(site.future.slack, task.reusable.scalars, 1)
+            future = site.future
+            if future is not None and task.until_s > future.start_s and not future.lends_to(task):
+                self._add(future.slack, task.reusable.scalars, 1)
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)

@@ -87,7 +87,7 @@ def places_of(done: Pass) -> list[Place]:
     places = []
     for wait, verdict in done.verdicts.items():
         if verdict.keeps_booking and (wait.is_promised or not wait.is_small):
-            agent_ids = tuple(sorted(wait.agents)) if wait.is_near else ()
+            agent_ids = tuple(sorted(wait.agents))
             owner = *wait.contender.pair, wait.need.name
             places.append(Place(*owner, wait.booked_s, wait.is_promised, agent_ids, wait.lends_s))
     return places

@@ -138,7 +138,7 @@ class Wait:
     @property
     def queued_s(self) -> float:
         """The time that orders one user's equally important work."""
-        return self.since_s if self.need.queued_s is None else self.need.queued_s
+        return self.submitted_s if self.need.queued_s is None else self.need.queued_s
 
     @property
     def submitted_s(self) -> float:
@@ -283,7 +283,7 @@ class Waits:
         for wait in self:
             if (*wait.contender.pair, wait.need.name) == owner:
                 wait.booked_s, wait.is_promised = place.booked_s, place.is_promised
-                wait.agents, wait.is_near = place.agent_ids, bool(place.agent_ids)
+                wait.agents, wait.is_near = place.agent_ids, True
                 wait.is_small, wait.lends_s = False, place.lends_s
                 return
 

@@ -6,13 +6,12 @@ job to arrive would take the GPUs that were kept for the large one.
 
 Submission times cannot repair this. A job books its start when it is first in the fair-share order,
 and that order has changed since. So the master stores the places. While the work of a place is
-missing, nothing starts on the agents where resources were kept for it.
+missing, nothing starts on the agents that it had booked.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
 from typing import Final
 
 from master.core.state.cluster import Cluster
@@ -97,17 +96,21 @@ def _await(c: Cluster, places: list[Place], now: Now) -> None:
     for place in places:
         c.places.awaited[place] = now.monotonic_s + AWAIT_S
         c.timers.set(_EXPIRY, min(c.places.awaited.values()))
-    _publish_agents(c, places, now)
+    _publish(c, places, now)
 
 
 def _release(c: Cluster, places: list[Place], now: Now) -> None:
     for place in places:
         del c.places.awaited[place]
-    _publish_agents(c, places, now)
+    _publish(c, places, now)
     _store_soon(c, now)
 
 
-def _publish_agents(c: Cluster, places: Iterable[Place], now: Now) -> None:
+def _publish(c: Cluster, places: list[Place], now: Now) -> None:
+    """Tell the allocator that `places` are now awaited, or no longer."""
+    if places:
+        c.allocator.await_places(is_missing=bool(c.places.awaited))
+        c.request_allocation(now)
     for agent_id in dict.fromkeys(each for place in places for each in place.agent_ids):
         if (agent := c.agents.get(agent_id)) is not None:
             c.publish_agent(agent, now)

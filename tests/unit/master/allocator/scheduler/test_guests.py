@@ -33,10 +33,10 @@ def launch(h, name, cost):
     return tasks
 
 
-def booked(**options):
+def booked(limit_s=HOUR_S, **options):
     """Return a harness in which `wide` waits for the whole agent, and the task in its way."""
     h = cluster(AGENT, **options)
-    [old] = hog(h, "a0", SLOT, 1, cost=None, limit_s=HOUR_S)
+    [old] = hog(h, "a0", SLOT, 1, cost=None, limit_s=limit_s)
     holder(h, "wide", watching=True, needs=(need("cpus:4"),))
     h.round()
     return h, old
@@ -74,6 +74,14 @@ def test_guests_yield_to_a_booked_job_beyond_its_share_once_that_job_can_start()
     assert (entry.start_s, entry.is_certain) == (start_s, True)
     h.end(old)
     assert victims(h.round()) == guests
+
+
+@pytest.mark.parametrize("limit_s", [HOUR_S, math.inf])
+def test_fair_share_does_not_take_booked_resources_by_preempting_their_guests(limit_s):
+    h, _ = booked(limit_s)
+    assert len(run(h, "f", 3, preemptible=True)) == 3
+    h.framework("n", needs=(need(SLOT),))
+    assert h.round() == []
 
 
 def test_preemptible_work_that_was_first_in_line_does_not_yield_to_a_later_booking():
