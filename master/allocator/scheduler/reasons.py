@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from itertools import chain
 
 from master.allocator.refusal_words import KEPT, in_brief
 from master.allocator.rules import Reason
@@ -102,11 +103,23 @@ def summarize(done: Pass, wait: Wait) -> str:
         return "; ".join(filter(None, ["what is free is kept for a job ahead of it", advice]))
     if verdict.ahead is not None:
         return "waits for the jobs ahead of it"
+    if closed := _closed_by_window(done, wait, verdict):
+        return closed
     if verdict.is_exposed:
         return "waits for idle resources, because it exceeds its user's share"
     if verdict.future is not None or not policy.options.later_bookings:
         return "waits for running tasks to end"
     return "waits for services or long tasks that may never end"
+
+
+def _closed_by_window(done: Pass, wait: Wait, verdict: Verdict) -> str:
+    """Name the reservation or maintenance that is in the way on every agent that `wait` can use."""
+    model, reach = done.model, done.model.policy.reach
+    mask = model.policy.agents_for(wait)
+    if verdict.future is not None or mask & ~reach.mask_of(reach.with_windows):
+        return ""
+    found = [model.in_the_way(wait, model.site(each.agent_id)) for each in reach.agents(mask)]
+    return windows.describe(chain.from_iterable(found), model.now_s) if found and all(found) else ""
 
 
 def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
@@ -132,6 +145,8 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         yield _behind(done, wait, booking)
         yield _backfill_advice(done, wait, booking)
         return
+    elif closed := _closed_by_window(done, wait, verdict):
+        yield closed
     else:
         yield _why_not_preempted(done, wait, verdict)
         if "early" in verdict.refusals:

@@ -194,6 +194,8 @@ def requeue(
 
     Without either option, this also repeats the indices that succeeded, and restarts those that
     run. With --unreachable, NUMBER can also be the name of any batch job.
+
+    A task on an unreachable agent cannot be stopped, so it may still run beside its replacement.
     """
     if unreachable and (failed or indices):
         raise click.UsageError("--unreachable cannot be combined with --failed or --index")

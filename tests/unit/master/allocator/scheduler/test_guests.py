@@ -107,6 +107,15 @@ def test_owner_takes_its_resources_back_and_the_guests_do_not_return_the_blow(ma
     assert h.round() == []
 
 
+def test_wait_behind_a_reservation_names_it_although_guests_fill_the_agent():
+    h = reserved()
+    run(h, "f", 4, preemptible=True)
+    run(h, "n", 1, preemptible=False)
+    [entry] = h.allocator.queue(h.cluster, h.now_s)
+    assert entry.reason == "advance reservation 'paper' has begun, and no end is scheduled"
+    assert entry.reason in h.why("n")[0]
+
+
 def test_other_work_gets_exactly_what_a_guarantee_leaves_although_guests_run():
     h = guaranteed(3)
     guests = run(h, "f", 3, preemptible=True)
