@@ -200,7 +200,9 @@ class Quota:
         for role, amounts in self._preemptible.items():
             nodes = [node for node in self.chain(role) if name in node.guarantee]
             for node in nodes:
-                above.setdefault(node, node.held.get(name, 0) - node.guarantee[name])
+                # What its subroles' guarantees keep is not the role's to use.
+                taken = node.held.get(name, 0) + node.below.get(name, 0)
+                above.setdefault(node, taken - node.guarantee[name])
             milli = max(0, min([amounts.get(name, 0), *(above[node] for node in nodes)]))
             found += milli
             for node in nodes:
