@@ -35,7 +35,7 @@ from typing import Final, Protocol, TypeAlias
 
 from mesos_py.cell.outlook import Outlook as Outlook  # noqa: PLC0414 (public here)
 from mesos_py.constraints import ANYWHERE, Constraint, Host, Where
-from mesos_py.model.task_units import UnitLabels
+from mesos_py.model.task_units import UnitLabels, is_preemptible
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -391,6 +391,10 @@ class ClusterView(Protocol):
     def tenants_of(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's revocable tasks on all agents. O(its tasks)."""
         return ()
+
+    def preemptible_of(self, framework_id: str) -> Sequence[Tenant]:
+        """Return the preemptible tasks among `tenants_of`."""
+        return [task for task in self.tenants_of(framework_id) if is_preemptible(task.cost)]
 
     def leaving(self, agent_id: str) -> Sequence[Tenant]:
         """Return the tasks on an agent that were killed and should exit soon. O(tasks)."""

@@ -27,6 +27,7 @@ from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Tenant,
 from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
+from mesos_py.victims import OFF
 
 if TYPE_CHECKING:
     from master.allocator.plan.book import Book
@@ -159,18 +160,15 @@ class Headroom:
                 self._count_running_guests()
 
     def _count_running_guests(self) -> None:
-        # Reading tasks is slow, so skip the frameworks that declare no preemptible work.
-        for contender in self._roster.with_needs:
-            if any(is_guest(need, self.options) for need in contender.needs):
-                with suppress(Exception):  # The allocation cycle reports unreadable records.
-                    for task in self._view.tenants_of(contender.framework_id):
-                        if task.role == contender.role and is_preemptible(task.cost):
-                            agent = self._agents[task.agent_id]
-                            self.count_guest(task.role, agent, task.resources.scalars)
+        for row in self._roster.rows():
+            with suppress(Exception):  # The allocation cycle reports unreadable records.
+                for task in self._view.preemptible_of(row.framework_id):
+                    if (agent := self._agents.get(task.agent_id)) is not None:
+                        self.count_guest(task.role, agent, task.resources.scalars)
 
     def count_guest(self, role: str, agent: AgentRow, amounts: Quantities, sign: int = 1) -> None:
         """Record that preemptible tasks hold resources, which a guarantee could thus take back."""
-        if self.quota.guarantees and self._pool(agent) == SHARED:
+        if self.quota.guarantees and self.options.victims != OFF and self._pool(agent) == SHARED:
             self.quota.add_preemptible(role, scaled(amounts, sign))
 
     def load(self, calendar: Calendar) -> None:

@@ -62,7 +62,7 @@ def outlook(entry: Row, now_s: float) -> str:
     if entry["state"] == "deferred":
         return f"deferred until {local_time(start_s)}"
     if not entry["start_is_certain"]:
-        return f"starts in about {span(max(1, start_s - now_s))} (a guess, without time limits)"
+        return f"starts in about {span(max(1, start_s - now_s))} (an estimate)"
     return "is about to start" if start_s <= now_s else f"starts in at most {span(start_s - now_s)}"
 
 

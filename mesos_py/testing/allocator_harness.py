@@ -31,6 +31,7 @@ from mesos_py.allocation import (
     fits_any,
 )
 from mesos_py.constraints import Constraint, Host, Term
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -103,6 +104,10 @@ class BookedCluster:
     def tenants_of(self, framework_id: str) -> Sequence[Tenant]:
         """Return a framework's entries in `tasks`."""
         return _of_framework(self.tasks, framework_id)
+
+    def preemptible_of(self, framework_id: str) -> Sequence[Tenant]:
+        """Return a framework's preemptible entries in `tasks`."""
+        return [task for task in self.tenants_of(framework_id) if is_preemptible(task.cost)]
 
     def leaving(self, agent_id: str) -> Sequence[Tenant]:
         """Return no tasks, because killed tasks end immediately in this harness."""

@@ -15,7 +15,6 @@ from master.allocator.quantities import Quantities, add, least, subtract, withho
 from master.allocator.roles import Contender
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
-from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
@@ -54,6 +53,8 @@ class Booking:
         closed_to: The frameworks that may not take an `OPEN` booking, because the scheduling pass
             has already considered their waiting tasks.
         waits_for: The tasks that must end before a future start. Only its first booking lists them.
+        returning: The framework and task IDs of the tasks that a future booking expects to end at
+            once: its guests, and tasks that have been killed.
         replaces: The instances on draining agents whose quota the booked tasks take over.
     """
 
@@ -74,6 +75,7 @@ class Booking:
     is_offerable: bool = False
     closed_to: Collection[Contender] = ()
     waits_for: Sequence[Tenant] = ()
+    returning: Collection[tuple[str, str]] = ()
     replaces: Sequence[Tenant] = ()
 
     @property
@@ -84,9 +86,9 @@ class Booking:
         """Return whether the booking is for the framework and, if given, for the named `Need`."""
         return self.wait.contender is contender and need_name in ("", self.wait.need.name)
 
-    def lends_to(self, task: Tenant) -> bool:
-        """Return whether a running task is a guest, whose resources the booking counts on."""
-        return task.since_s > self.wait.lends_s and is_preemptible(task.cost)
+    def counts_on(self, task: Tenant) -> bool:
+        """Return whether the booking already counts the resources of a running task as its own."""
+        return (task.framework_id, task.task_id) in self.returning
 
     def is_left_to(self, contender: Contender) -> bool:
         """Return whether the booking is `OPEN` and the framework may take its resources."""

@@ -305,6 +305,8 @@ class _Search:
         self.releases, self.is_guess = releases, is_guess
         self.bookings: list[Booking] = []
         self.start_s = math.inf
+        at_once = (each.task for each in releases if each.at_s <= model.now_s and not each.is_guess)
+        self._returning = {(task.framework_id, task.task_id) for task in at_once}
         # By agent, `_rooms` has the resources available at the current point of the simulation.
         # `_freed` has the part of those resources that comes from exited tasks.
         self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
@@ -396,6 +398,7 @@ class _Search:
         booked = scaled(self._wait.size, count)
         booking = Booking(self._wait, site.agent.agent_id, State.FUTURE, count, start_s=start_s)
         booking.is_certain, booking.is_firm = not self.is_guess, True
+        booking.returning = self._returning
         if self.is_for_rule:
             booking.charged = booked
             return booking

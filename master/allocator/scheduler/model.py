@@ -305,8 +305,8 @@ class Model:
             if not items.contains(Resources({}, size.ranges, size.sets)):
                 return "nothing-free"
         if coming and future is not None and not self.passes(wait, future):
-            # What a guest of the booking frees goes back to the booking.
-            is_kept = future.is_certain or any(map(future.lends_to, site.stopped))
+            # What a guest or a killed task frees goes to the booking.
+            is_kept = future.is_certain or any(map(future.counts_on, site.stopped))
             if is_kept and not covers(future.slack, size.scalars):
                 return "held"
         amounts = self._unreserved_part(wait, site)
@@ -445,7 +445,7 @@ class Model:
             if site.borrowed or unit in self.lenders:
                 self._repay(site, cpus_of([task]), is_lender=unit in self.lenders)
             future = site.future
-            if future is not None and task.until_s > future.start_s and not future.lends_to(task):
+            if future is not None and task.until_s > future.start_s and not future.counts_on(task):
                 self._add(future.slack, task.reusable.scalars, 1)
             self.release(task, site)
             for node in self.path(site.pool, task.framework_id, task.role):

@@ -294,6 +294,7 @@ def _merge_task(
     if c.observer is not None and framework.tasks.get(task_id) is not task:
         c.observer.task_added(task)
     framework.tasks[task_id] = task
+    framework.has_declared_costs |= task.revocation_cost is not None
     agent.tasks.add((framework.framework_id, task_id))
     charged = c.ledger.allocation(agent.agent_id, task.holder)
     task.resources = charged if charged is not None else task.resources

@@ -353,6 +353,7 @@ def _record_tasks(c: Cluster, plan: LaunchPlan) -> None:
         agent.executors.add((framework.framework_id, executor_id))
     for task_id, task in plan.tasks.items():
         framework.tasks[task_id] = task
+        framework.has_declared_costs |= task.revocation_cost is not None
         agent.tasks.add((framework.framework_id, task_id))
         if task.extras is not None and len(framework.task_users) < _MAX_TASK_USERS:
             framework.task_users.add(framework.user_of(task))

@@ -12,6 +12,7 @@ from mesos_py.allocation import Tenant
 from mesos_py.model.loans import Loans
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
+from mesos_py.model.task_units import is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI
 
@@ -87,6 +88,12 @@ class TenantLedger(Ledger):
             if not task.is_terminating
             and (held := self.allocation(task.agent_id, task.holder)) is not None
         ]
+
+    def preemptible_of(self, framework_id: str) -> list[Tenant]:
+        framework = self._frameworks.get(framework_id)
+        if framework is None or not framework.has_declared_costs:
+            return []
+        return [task for task in self.tenants_of(framework_id) if is_preemptible(task.cost)]
 
     def leaving(self, agent_id: str) -> list[Tenant]:
         return [

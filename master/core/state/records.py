@@ -426,6 +426,8 @@ class Framework:
     # The ID predates this term, so the framework may have tasks on agents that have not
     # re-registered. Kills of such tasks wait in `early_kills`.
     predates_term: bool = False
+    # Whether any task has had a `revocation_cost`. If not, no task can be preemptible.
+    has_declared_costs: bool = False
     # Whether its user has been told of keeping another user waiting, for as long as that lasts.
     warned_as_holder: bool = False
     early_kills: dict[str, pb.KillPolicy | None] = field(default_factory=dict)

@@ -28,7 +28,8 @@ def cluster(idle_cluster: Cluster) -> Iterator[Cluster]:
     def count() -> int:
         return sum(task.state == TASK_RUNNING for task in idle_cluster.operator.tasks())
 
-    argv = [*MESOS_PY, "run", "-q", "--role", "filler", "-n", str(CPUS), "--", "sleep", "900"]
+    options = ["-q", "--role", "filler", "--preemptible", "-n", str(CPUS)]
+    argv = [*MESOS_PY, "run", *options, "--", "sleep", "900"]
     with subprocess.Popen(argv, env=environment(idle_cluster.address)) as filler:
         try:
             until(lambda: count() == CPUS, LIMIT_S)

@@ -1,6 +1,7 @@
 """Reproduce the worked round of docs/internals/allocator.md."""
 
 import math
+from dataclasses import replace
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.scheduler.calendar import State
@@ -37,6 +38,8 @@ def worked_round():
         task = Tenant(
             "alice", "*", name, size, h.now_s - age_s, agent_id=agent_id, until_s=h.now_s + left_s
         )
+        if name.startswith("test"):
+            task = replace(task, cost=59.0)
         h.cluster.tasks.setdefault(agent_id, []).append(task)
     declare(h, "bob", cpus=1, count=2)
     declare(h, "carol", cpus=4, count=1)

@@ -20,7 +20,7 @@ def test_kills_stop_under_constant_demand_with_a_gang_above_its_share(fair_share
     scene.run_until(2 * DAY_S)
 
     assert len(gang.kills) in (0, 6)
-    assert max(at_s for each in queues for at_s in each.kills) < 60
+    assert max(at_s for each in queues for at_s in each.kills) < fair_share_wait_s + 60
     assert len(queues[-1].running) >= 4
     assert sum(len(each.running) for each in queues) == 16
 
@@ -41,7 +41,7 @@ def test_small_guarantee_does_not_lower_a_roles_share():
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["one run first", "many runs first"])
 def test_user_with_many_runs_gets_no_more_than_a_user_with_one(is_first):
-    scene = Scene(8)
+    scene = Scene(8, fair_share_wait_s=0.0)
     one = Queue(scene, "lab", 4, user="ann") if is_first else None
     many = [Queue(scene, "lab", 1, user="bob") for _ in range(8)]
     scene.run_until(5)

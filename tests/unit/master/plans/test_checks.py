@@ -36,13 +36,13 @@ def test_megos_example_plan_has_no_errors_or_warnings():
         ('min_run = "5m"', "", "min_run"),
     ],
 )
-def test_settings_for_share_reclaim_get_a_warning_unless_the_fair_share_wait_is_lowered(
+def test_settings_for_share_reclaim_get_a_warning_unless_there_is_a_fair_share_wait(
     settings, options, key
 ):
     plan = load_plan({"a": settings}, options)
     (problem,) = checks.check(plan, {}, NEW_YEAR_S).problems
     assert (problem.code, problem.key) == ("W11", key)
-    assert "--fair-share-wait of 12h" in problem.message
+    assert "unless the master runs with --fair-share-wait" in problem.message
     assert checks.check(plan, {}, NEW_YEAR_S, fair_share_wait_s=60.0).problems == []
 
 

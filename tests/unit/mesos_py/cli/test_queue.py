@@ -25,8 +25,7 @@ def test_table_shortens_each_users_rows_and_prints_names_as_plain_text(cli):
 
     assert (text.count("[red]"), "\x1b" in text) == (20, False)
     assert text.endswith(
-        "starts in about 2 h (a guess, without time limits)\n"
-        "ann has 5 more waiting; --all lists them.\n"
+        "starts in about 2 h (an estimate)\nann has 5 more waiting; --all lists them.\n"
     )
     assert cli("queue", "--all").out.count("[red]") == 25
     assert len(cli("queue", "--json", "--user", "ann").json["entries"]) == 25
@@ -48,7 +47,7 @@ def test_watch_prints_a_json_line_per_listing_until_interrupted(cli, monkeypatch
 
 def test_explain_opens_with_the_expected_start_and_who_is_ahead(cli):
     assert cli("explain", "26").out.splitlines() == [
-        "26 (big) of bob: starts in about 2 h (a guess, without time limits)",
+        "26 (big) of bob: starts in about 2 h (an estimate)",
         "  ahead in the queue: 25 jobs of ann",
     ]
 

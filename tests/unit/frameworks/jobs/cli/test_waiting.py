@@ -9,6 +9,7 @@ from frameworks.jobs.client import JobClient
 from frameworks.jobs.core.api import waits
 from mesos_py.errors import MasterUnreachable, NotFound
 from mesos_py.model.findings import Decision
+from mesos_py.model.messages import Message
 from tests.kit.job_world.world import World, system
 
 OUTAGE = MasterUnreachable("down")
@@ -92,7 +93,7 @@ def test_job_far_back_in_its_queue_shows_why_the_first_job_waits(apply, cli, mon
     apply()
     monkeypatch.setattr(waits, "is_blocked", lambda *_: True)
     monkeypatch.setattr(
-        JobClient, "explain", lambda *_: ["other", Decision("x", "b"), Decision("y", "c")]
+        JobClient, "explain", lambda *_: ["other", Decision(Message("x"), "b"), Decision("y", "c")]
     )
 
     reason = cli("job", "status", "a", "--json").json["waits"][-1]["reason"]

@@ -76,7 +76,7 @@ def test_cpu_job_is_not_starved_by_gpu_tasks_that_use_all_cpus():
     world.run_for(600)
     world.apply(batch("prepare", "forever", user="bob", cpus=6))
     for _ in range(3):
-        world.run_for(13 * 3600)
+        world.run_for(3600)
         world.alive("sweep")[0].exit(0)
     world.run_for(10)
     assert (len(world.alive("prepare")), killed(world, "sweep")) == (1, 0)

@@ -119,6 +119,8 @@ def test_wait_behind_a_reservation_names_it_although_guests_fill_the_agent():
 def test_other_work_gets_exactly_what_a_guarantee_leaves_although_guests_run():
     h = guaranteed(3)
     guests = run(h, "f", 3, preemptible=True)
+    # The job scheduler declares its running tasks without the mark.
+    h.change_framework("f", needs=(need(SLOT, 3, name="running"),))
     assert (len(guests), len(run(h, "n", 4, preemptible=False))) == (3, 1)
     assert h.round() == []
 

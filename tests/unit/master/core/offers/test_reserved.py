@@ -176,6 +176,8 @@ def test_reserved_resources_are_excluded_from_fair_share(world, more):
     first = world.framework("f", role="b")
     (offer,) = first.offers()
     tasks = [world.task(f"t{n}", agent.id, text="cpus:1;mem:100") for n in range(4)]
+    for task in tasks:
+        task.revocation_cost = 0
     first.launch(offer, *tasks)
     for task in tasks:
         agent.report(task.task_id.value, pb.TASK_RUNNING, first)

@@ -5,7 +5,7 @@ import pytest
 from master.core.roles.places import AWAIT_S, STORE_S
 from master.core.state.cluster import Options
 from master.core.state.registry import PLACES
-from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -14,8 +14,8 @@ from tests.kit.master.core import FakeFramework, World
 HOUR_S = 3600
 
 
-def ask(framework, name, text):
-    request = pb.Request(name=name, count=1, resources=Resources.parse(text).to_proto())
+def ask(framework, name, text, **fields):
+    request = pb.Request(name=name, resources=Resources.parse(text).to_proto(), **fields)
     framework.call(type=sched.Call.REQUEST, request=sched.Call.Request(requests=[request]))
 
 
@@ -93,3 +93,28 @@ def test_place_is_given_up_at_once_if_its_framework_is_torn_down():
     scene = Scene()
     scene.wide.call(type=sched.Call.TEARDOWN)
     assert scene.late_is_offered_cpus()
+
+
+def test_later_work_does_not_take_what_a_killed_task_frees_for_a_booked_gang():
+    world = World(Options(agent_ping_s=1e7, offer_timeout_s=0))
+    agents, owner = [world.agent(), world.agent()], scheduler(world, "ann")
+    for name, offer, agent in zip("ab", sorted_offers(owner, agents), agents, strict=True):
+        task = world.task(name, text="cpus:1;mem:32")
+        task.max_completion_time.nanoseconds = HOUR_S * 10**9
+        owner.launch(offer, task, refuse_s=1e6)
+        agent.report(name, TASK_RUNNING, owner)
+    owner.call(type=sched.Call.SUPPRESS)
+    ask(scheduler(world, "bob"), "gang", "cpus:4;mem:32", count=2, gang=True)
+    world.advance(5)
+    ask(late := scheduler(world, "cy"), "late", "cpus:1;mem:32")
+    world.advance(5)
+    owner.kill("a")
+    world.advance(5)
+    agents[0].report("a", TASK_KILLED, owner)
+    world.advance(5)
+    assert not any(Resources.from_proto("", o.resources).scalar("cpus") for o in late.offers())
+
+
+def sorted_offers(framework, agents):
+    offers = {offer.agent_id.value: offer for offer in framework.offers()}
+    return [offers[agent.id] for agent in agents]

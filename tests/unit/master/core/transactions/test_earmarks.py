@@ -28,11 +28,14 @@ def killed(agent):
     return [event.kill_task.task_id.value for event in agent.take(agent_pb2.Event.KILL_TASK)]
 
 
-def fill(world, agent, precedences, **info):
+def fill(world, agent, precedences, cost=None, **info):
     """Launch one-CPU tasks v0, v1, ... a second apart."""
     owner = SharedFramework(world, "victim", **info)
     for number, precedence in enumerate(precedences):
-        assert owner.commit(owner.claim(f"v{number}", agent), precedence=precedence).launched
+        claim = owner.claim(f"v{number}", agent)
+        if cost is not None:
+            claim.task.revocation_cost = cost
+        assert owner.commit(claim, precedence=precedence).launched
         world.advance(1)
     return owner
 
@@ -204,7 +207,7 @@ def test_task_precedence_survives_a_master_failover(world):
 
 def test_resource_needs_of_a_shared_state_framework_trigger_revocation(world):
     a = world.agent()
-    victim, f = fill(world, a, [0] * 4, role="greedy"), SharedFramework(world, role="late")
+    victim, f = fill(world, a, [0] * 4, cost=0, role="greedy"), SharedFramework(world, role="late")
     need(f, 1, 2)
     world.advance(1.1 + GRACE_S)
     names = killed(a)
