@@ -108,10 +108,11 @@ def test_later_work_does_not_take_what_a_killed_task_frees_for_a_booked_gang():
     world.advance(5)
     ask(late := scheduler(world, "cy"), "late", "cpus:1;mem:32")
     world.advance(5)
-    owner.kill("a")
-    world.advance(5)
-    agents[0].report("a", TASK_KILLED, owner)
-    world.advance(5)
+    for name in "ab":
+        owner.kill(name)
+    for name, agent in zip("ab", agents, strict=True):
+        agent.report(name, TASK_KILLED, owner)
+        world.advance(5)
     assert not any(Resources.from_proto("", o.resources).scalar("cpus") for o in late.offers())
 
 
