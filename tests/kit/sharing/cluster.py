@@ -1,6 +1,7 @@
-"""The real master core on its default flags, with model agents and a simulated operator."""
+"""The real master core with model agents and a simulated operator."""
 
 from dataclasses import replace
+from functools import partial
 
 from master.core import explain
 from master.core.agents import maintenance
@@ -22,14 +23,18 @@ from tests.kit.sharing.state import Task, Violation, path_of
 
 # The time from a kill to the task's exit.
 EXIT_S = 0.5
-# The time from a failover until every scheduler and agent is back.
+# The time from a failover until every agent is back, and every scheduler that has kept running.
 RECOVERY_S = 3.0
+# The time that a scheduler takes to restart.
+RESTART_S = 10.0
 # Heartbeats and pings would only add events.
 _OPTIONS = Options(durable=True, heartbeat_s=NEVER_S, agent_ping_s=NEVER_S)
 # With more timers and calls than this while nothing changes, the master or a scheduler is polling.
 _MAX_IDLE_INPUTS = 500
 # With a usage half-life, the master samples, publishes and stores usage this often in all.
 _USAGE_SAMPLE_S = 4
+# The master also looks this often for users who keep others waiting.
+_HOUSEKEEPING_S = 1800
 _PORTS = Resources.parse("ports:[31000-31099]").to_proto()
 
 
@@ -40,10 +45,12 @@ class Cluster(VirtualMaster):
         self.state = state
         self.schedulers = {}
         self.agents = {host: ModelAgent(self, host) for host in state.agents}
+        self.restarting = set()
         self._revocations = []
         self._idle_inputs = state.version, 0.0, 0
         factory = allocator_factory("plan" if state.scenario.plan else "drf")
         options = replace(_OPTIONS, usage_half_life_s=state.scenario.half_life_s)
+        allocator_options.setdefault("fair_share_wait_s", state.scenario.fair_share_wait_s)
         super().__init__(
             state.loop, options, lambda: factory(AllocatorOptions(**allocator_options))
         )
@@ -56,21 +63,39 @@ class Cluster(VirtualMaster):
             self.core.update_roles(changes, self.now(), lambda: None, force=True)
             self._deliver()
 
-    def fail_over(self):
-        """Replace the master. Schedulers reconnect first, so that they miss no status update."""
-        self.state.fault(None)
+    def restart(self, fault):
+        """Restart a user's schedulers, the master, or both."""
+        self.restarting = {each for x, each in self.schedulers.items() if x.job.user == fault.user}
+        if not fault.spares_master:
+            self._fail_over()
+        for scheduler in dict.fromkeys(self.schedulers.values()):
+            if scheduler in self.restarting:
+                self.state.fault("a scheduler stops")
+                scheduler.stop()
+                self.after(RESTART_S, partial(self._start_again, scheduler))
+
+    def _start_again(self, scheduler):
+        self.state.fault("a scheduler starts again")
+        scheduler.subscribe()
+        self.restarting.discard(scheduler)
+
+    def _fail_over(self):
+        """Replace the master with one that reads the same registry."""
+        self.state.fault("the master fails over")
         for peer in self._peers.values():
             peer.link = None
         self._peers.clear()
         self._elect(self.core.cluster.epoch + 1)
+        # Schedulers reconnect first, because the model agents do not repeat a status update.
         for scheduler in dict.fromkeys(self.schedulers.values()):
-            self.after(0.5, scheduler.subscribe)
+            if scheduler not in self.restarting:
+                self.after(0.5, scheduler.subscribe)
         for number, agent in enumerate(self.agents.values()):
             self.after(1 + 0.25 * number, agent.register)
 
     def lose(self, host):
         self.agents.pop(host).leave()
-        self.state.fault(host)
+        self.state.fault(f"h{host} is lost", host)
 
     def book(self, window):
         """Create an advance reservation, or schedule maintenance without ever starting it."""
@@ -119,6 +144,12 @@ class Cluster(VirtualMaster):
         framework = self.framework_of(work)
         return explain.findings(self.core.cluster, framework, self.now()) if framework else []
 
+    def queue(self):
+        """Return the entry of `mesos-py queue` for each job that waits."""
+        c, works = self.core.cluster, {work.name: work for work in self.state.works}
+        entries = c.allocator.queue(c.ledger, self.state.now_s)
+        return {works[name]: x for x in entries if (name := x.need.name.split(" ")[0]) in works}
+
     def framework_call(self, link, call):
         self._count_input()
         super().framework_call(link, call)
@@ -128,12 +159,13 @@ class Cluster(VirtualMaster):
         if version != state.version:
             since_s, count = state.now_s, 0
         self._idle_inputs = state.version, since_s, count + 1
-        samples = (state.now_s - since_s) / _USAGE_SAMPLE_S if state.scenario.half_life_s else 0
+        period_s = _USAGE_SAMPLE_S if state.scenario.half_life_s else _HOUSEKEEPING_S
+        periodic = (state.now_s - since_s) / period_s
         # The master repeats the inverse offers for maintenance, as Mesos does.
         is_repeating = any(not each.role for each in state.windows())
         # In a large cluster, a scheduler declines an offer or two for each agent.
         declines = 2 * len(state.agents) * len(state.works) if len(state.agents) >= 100 else 0
-        if count > _MAX_IDLE_INPUTS + samples + declines and not is_repeating:
+        if count > _MAX_IDLE_INPUTS + periodic + declines and not is_repeating:
             raise Violation("polling", f"{count} timers and calls, although nothing has changed")
 
     def _tick(self, argument):
@@ -253,10 +285,10 @@ class ModelAgent:
             self._end(task, pb.TASK_FINISHED)
 
     def _end(self, task, state, reason=None):
-        """End a task and report it, as soon as the agent is connected."""
+        """End a task and report it, as soon as the agent and the scheduler are connected."""
         if task not in self._running:
             return
-        if self.link is None:
+        if self.link is None or self.cluster.schedulers[task.work] in self.cluster.restarting:
             self.cluster.after(0.5, lambda: self._end(task, state, reason))
             return
         self.state.end(task, finished=state == pb.TASK_FINISHED)

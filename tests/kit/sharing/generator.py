@@ -9,38 +9,34 @@ import random
 
 from tests.kit.sharing.feature_themes import FeatureThemes
 from tests.kit.sharing.lab_themes import LabThemes
+from tests.kit.sharing.queue_themes import QueueThemes
 from tests.kit.sharing.themes import Themes
 
-FIRST_FEATURE_SEED = 500_000
-FIRST_LAB_SEED = 1_000_000
-# Rare scenarios that break a rule if the allocator ignores the priorities of one user's work.
-_PRIORITY_SEEDS = (4288, 4367, 4426)
-# The seeds of CI, which must also catch every mutation of the allocator.
-# They alternate between the ranges, so that a mutation fails early in any.
+_RANGE = 500_000
+_KINDS = (Themes, FeatureThemes, LabThemes, QueueThemes)
+FIRST_SEEDS = range(0, len(_KINDS) * _RANGE, _RANGE)
+# How many seeds of each range CI runs.
+QUICK_COUNTS = (54, 50, 20, 88)
+# The seeds of CI alternate between the ranges, so that a mutation of the allocator fails early.
 QUICK_SEEDS = sorted(
     (
-        *range(180),
-        *range(FIRST_FEATURE_SEED, FIRST_FEATURE_SEED + 100),
-        *range(FIRST_LAB_SEED, FIRST_LAB_SEED + 50),
-        *_PRIORITY_SEEDS,
+        first + n
+        for first, count in zip(FIRST_SEEDS, QUICK_COUNTS, strict=True)
+        for n in range(count)
     ),
-    key=lambda seed: seed % FIRST_FEATURE_SEED,
+    key=lambda seed: seed % _RANGE,
 )
-_FRESH_COUNT = 200
+_FRESH_COUNT = 600 // len(_KINDS)
 
 
 def fresh_seeds(choice):
     """Return seeds of all ranges, above those of the tests. `choice` determines which."""
-    offset = random.Random(choice).randrange(10_000, FIRST_FEATURE_SEED - _FRESH_COUNT)
-    return [
-        first + offset + n
-        for first in (0, FIRST_FEATURE_SEED, FIRST_LAB_SEED)
-        for n in range(_FRESH_COUNT)
-    ]
+    offset = random.Random(choice).randrange(10_000, _RANGE - _FRESH_COUNT)
+    return [first + offset + n for first in FIRST_SEEDS for n in range(_FRESH_COUNT)]
 
 
 def generate(seed):
     """Return the scenario of a seed."""
-    kind = (Themes, FeatureThemes, LabThemes)[min(2, seed // FIRST_FEATURE_SEED)]
+    kind = _KINDS[min(len(_KINDS) - 1, seed // _RANGE)]
     themes = kind(random.Random(seed)).cycle()
     return themes[seed % len(themes)]()

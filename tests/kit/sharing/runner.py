@@ -4,44 +4,34 @@ import itertools
 import math
 import traceback
 from collections import Counter
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from functools import partial
 
 from master.simulator.events import EventLoop
 from tests.kit.sharing import schedulers
-from tests.kit.sharing.checks import kills, order, pauses, placement, usage, waits, windows
-from tests.kit.sharing.cluster import RECOVERY_S, Cluster
+from tests.kit.sharing.checks import kills, limits, pauses, placement, starts, usage, windows
+from tests.kit.sharing.cluster import RECOVERY_S, RESTART_S, Cluster
 from tests.kit.sharing.scenario import Scenario, describe
-from tests.kit.sharing.shares import Shares
-from tests.kit.sharing.sizes import NOTHING
-from tests.kit.sharing.state import FAIR_SHARE_WAIT_S, State, Violation, path_of
+from tests.kit.sharing.state import State, Violation
 
 _CHECKS = (
+    limits.LimitsHold,
+    limits.GuaranteesAreKept,
     kills.KillsAreJustified,
     kills.KillsStop,
-    waits.OwedWorkStarts,
-    waits.NothingIdles,
-    waits.BookingsAreKept,
-    waits.OwnWorkIsOrdered,
-    waits.WaitsAreExplained,
-    order.LowestShareGoesFirst,
-    order.FirstJobIsNotOvertaken,
-    pauses.PausesAreJustified,
-    pauses.LoansAreRepaid,
-    pauses.ShortWorkStarts,
+    starts.PromisesAreKept,
+    starts.FiniteJobsFinish,
+    starts.OwedWorkStarts,
+    starts.NothingIdles,
+    starts.WaitsAreExplained,
+    usage.UsageFollowsShares,
+    pauses.LoansAreBounded,
+    pauses.LoansAreUsed,
     windows.WindowsAreRespected,
     windows.ReservationsStart,
-    placement.GangsStayTogether,
-    placement.GpusAreKeptUsable,
-    placement.OwnedHostsAreKept,
-    usage.PastUsageEvensOut,
-    usage.LimitsHold,
-    usage.FiniteJobsFinish,
-    usage.UsageFollowsShares,
+    placement.PlacementsArePermitted,
 )
 _STEP_S = 3600
-# A gang's booking may keep agents idle for this long before it lapses.
-_LAPSE_S = 36 * 3600
 
 
 @dataclass
@@ -50,14 +40,12 @@ class Result:
 
     Attributes:
         reached: How often each check had something to judge.
-        usage: The average CPUs of each node of the share tree, in a steady scenario.
     """
 
     scenario: Scenario
     timeline: list
     reached: Counter
     violation: Violation | None = None
-    usage: Counter = field(default_factory=Counter)
 
     def report(self, lines=30):
         """Return the scenario, the last lines of its timeline and the violation."""
@@ -76,9 +64,7 @@ def run(scenario, **allocator_options):
     state = State(scenario, EventLoop())
     result = Result(scenario, state.timeline, state.reached)
     try:
-        result.usage = _play(state, allocator_options)
-        if scenario.twin:
-            _compare_with_twin(result, allocator_options)
+        _play(state, allocator_options)
     except Violation as violation:
         result.violation = violation
     except Exception:
@@ -88,14 +74,13 @@ def run(scenario, **allocator_options):
 
 
 def _play(state, allocator_options):
-    scenario, shares = state.scenario, Shares(state)
+    scenario = state.scenario
     cluster = Cluster(state, **allocator_options)
-    checks = [each(cluster, shares) for each in _CHECKS]
-    state.observers += checks
-    failovers_s = [each.at_s for each in scenario.faults if each.host is None]
+    state.observers += [each(cluster) for each in _CHECKS]
+    restarts = [each for each in scenario.faults if each.host is None]
 
     def at(at_s, action):
-        while any(0 <= at_s - each <= RECOVERY_S for each in failovers_s):
+        while any(0 <= at_s - x.at_s <= RECOVERY_S + RESTART_S * bool(x.user) for x in restarts):
             at_s += 1
         cluster.after(at_s, action)
 
@@ -105,13 +90,12 @@ def _play(state, allocator_options):
         at(work.job.start_s, partial(schedulers.submit, cluster, work))
     for fault in scenario.faults:
         if fault.host is None:
-            cluster.after(fault.at_s, cluster.fail_over)
+            cluster.after(fault.at_s, partial(cluster.restart, fault))
         else:
             at(fault.at_s, partial(cluster.lose, fault.host))
     cluster.run_for(max(scenario.length_s, *(job.start_s + 1 for job in scenario.jobs)))
     _run_finite_jobs(cluster)
     state.notify("on_finish")
-    return checks[-1].average
 
 
 def _run_finite_jobs(cluster):
@@ -119,41 +103,10 @@ def _run_finite_jobs(cluster):
     state = cluster.state
     finite = [work for work in state.works if work.job.is_finite]
     times_s = [each for work in state.works for each in work.job.run_s if each < math.inf]
-    patience_s = FAIR_SHARE_WAIT_S + 6 * max(times_s, default=0)
-    if any(work.job.gang for work in state.waiting()):
-        patience_s += _LAPSE_S
+    # A booking is near, and so keeps its resources, after 20 times the age of the tasks in its way.
+    patience_s = _STEP_S + 22 * max(times_s, default=0)
     left, progress_s = None, state.now_s
-    while any(work.wanted for work in finite) and state.now_s < progress_s + patience_s:
+    while starts.must_finish(state) and state.now_s < progress_s + patience_s:
         if left != (left := sum(work.wanted for work in finite)):
             progress_s = state.now_s
         cluster.run_for(_STEP_S)
-
-
-def _compare_with_twin(result, allocator_options):
-    """Run a variant of a steady scenario, and require that it gives its subject no more.
-
-    A tie between equal shares may be broken either way, so the usage may differ by one task.
-    """
-    scenario = result.scenario
-    first, *rest = scenario.jobs
-    if scenario.twin == "split":
-        rule, node = "splitting-gains-nothing", (*path_of(first.role), "", first.user)
-        counts = filter(None, (len(range(part, first.count, 3)) for part in range(3)))
-        changes = {"jobs": (*(replace(first, count=count) for count in counts), *rest)}
-    else:
-        rule, node = "guarantee-is-a-floor", path_of(first.role)
-        roles = (
-            replace(x, guarantee=NOTHING, lend=False) if x.name == first.role else x
-            for x in scenario.roles
-        )
-        changes = {"roles": tuple(roles)}
-    twin = run(replace(scenario, twin="", **changes), **allocator_options)
-    if twin.violation:
-        result.timeline[:] = [(0, f"in the twin ({scenario.twin}):"), *twin.timeline]
-        raise twin.violation
-    result.reached[rule] += 1
-    if twin.usage[node] > result.usage[node] + first.size[0] + 0.01:
-        message = (
-            f"{node} used {result.usage[node]:.2f} CPUs, and {twin.usage[node]:.2f} in the twin"
-        )
-        raise Violation(rule, message)

@@ -75,10 +75,17 @@ class Job:
 
 @dataclass(frozen=True)
 class Fault:
-    """The loss of the agent with the number `host`, or else a master failover."""
+    """The loss of the agent with the number `host`, or else a master failover.
+
+    Attributes:
+        user: The user whose schedulers restart, and so come back after all others.
+        spares_master: Whether only those schedulers restart.
+    """
 
     at_s: float
     host: int | None = None
+    user: str = ""
+    spares_master: bool = False
 
 
 @dataclass(frozen=True)
@@ -112,9 +119,9 @@ class Scenario:
         length_s: The shortest duration. The run continues while finite jobs make progress.
         steady: Whether all tasks have one size and the demand is constant, so that the average
             usage must equal the shares.
-        twin: A variant to compare the usage with: "without-guarantee" or "split".
         racks: The rack of each agent, or "" for one without.
         half_life_s: The master's `--usage-half-life`, or 0.
+        fair_share_wait_s: The master's `--fair-share-wait`.
     """
 
     agents: tuple
@@ -124,10 +131,10 @@ class Scenario:
     plan: Plan | None = None
     length_s: float = 72 * HOUR_S
     steady: bool = False
-    twin: str = ""
     windows: tuple = ()
     racks: tuple = ()
     half_life_s: float = 0
+    fair_share_wait_s: float = math.inf
 
 
 def describe(item):

@@ -56,8 +56,15 @@ class ModelScheduler(Check):
         known = self._info.id if self._info.HasField("id") else None
         self.send(Call.SUBSCRIBE, subscribe=subscribe, framework_id=known)
 
+    def stop(self):
+        link, self.link = self.link, None
+        if link is not None:
+            self.cluster.disconnect_framework(link)
+
     def receive(self, event):
         assert event.type not in (Event.ERROR, Event.REFUSED), event
+        if self.link is None:
+            return
         if event.type == Event.SUBSCRIBED:
             self._info.id.CopyFrom(event.subscribed.framework_id)
             self.subscribed()
@@ -115,6 +122,7 @@ class ModelScheduler(Check):
             service=job.min_ready > 0,
             preemptible=job.preemptible,
             interactive=job.interactive,
+            submitted_at=self.cluster.start_wall_s + self.work.submitted_s,
         )
         if job.same:
             request.same, request.same_is_preferred = "rack", job.same == "prefer"
@@ -279,6 +287,9 @@ class RealJobScheduler(Observer):
     def __init__(self, cluster):
         self._shell = Shell(cluster, Policy(), self)
         self._shell.start()
+
+    def stop(self):
+        self._shell.stop()
 
     def subscribe(self):
         self._shell.stop()

@@ -62,6 +62,7 @@ def _is_valid(scenario):
         and all(set(each.hosts) <= set(hosts) for each in (*scenario.roles, *scenario.windows))
         and (scenario.plan or not any(each.hosts for each in scenario.roles))
         and all(each.role or not each.size for each in scenario.windows)
+        and all(each.user for each in scenario.faults if each.spares_master)
         and all(job.gang for job in jobs if job.same)
         and (not scenario.steady or _is_steady(scenario))
     )

@@ -26,14 +26,6 @@ def times(a, factor):
     return a[0] * factor, a[1] * factor, a[2] * factor
 
 
-def least(a, b):
-    return min(a[0], b[0]), min(a[1], b[1]), min(a[2], b[2])
-
-
-def most(a, b):
-    return max(a[0], b[0]), max(a[1], b[1]), max(a[2], b[2])
-
-
 def excess(a, b):
     """Return what `a` has beyond `b` in each resource."""
     return max(0, a[0] - b[0]), max(0, a[1] - b[1]), max(0, a[2] - b[2])

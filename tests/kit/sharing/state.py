@@ -11,12 +11,8 @@ from tests.kit.sharing import sizes
 from tests.kit.sharing.scenario import Role
 from tests.kit.sharing.sizes import NOTHING, UNLIMITED
 
-CHEAP_AGE_S = 60
-FAIR_SHARE_WAIT_S = 12 * 3600
 # Ten minutes, and the default grace period that a job adds to its timeout.
 SHORT_LIMIT_S = 610
-# The victims of a reservation get their notice at most this long before it starts.
-_EARLY_NOTICE_S = 60
 
 
 class Violation(Exception):
@@ -31,6 +27,12 @@ def path_of(role):
     return tuple(role.split("/"))
 
 
+def branch(owner, other=()):
+    """Return the nodes on the path to `owner` that `other` is not under, from the top."""
+    nodes = (owner[:depth] for depth in range(1, len(owner) + 1))
+    return [node for node in nodes if other[: len(node)] != node]
+
+
 class Work:
     """A job and its progress.
 
@@ -40,21 +42,24 @@ class Work:
         wanted: The number of tasks that should run now.
         turn: Orders the waiting work of one owner, highest first.
         unit_tasks: The number of tasks that have to start together.
+        is_broken: Whether a task was killed or lost, and the others have not all ended since.
         waiting_since_s: Since when some of its tasks have been waiting without a break.
     """
 
     def __init__(self, number, job):
         self.name, self.job, self.size = f"j{number}", job, job.size
-        self.owner = (*path_of(job.role), "", job.user)
-        self.rank = job.priority, job.min_ready > 0
+        self.role = path_of(job.role)
+        self.owner = (*self.role, "", job.user)
         self.turn = job.priority, job.min_ready > 0 or job.interactive
         self.declares_needs = job.scheduler != "no-needs"
         self.is_short = job.limit_s <= SHORT_LIMIT_S
         self.uses_surplus = not job.size[2] and (job.surplus or job.scheduler == "jobs")
         self.unit_tasks = job.count if job.gang else 1
         self.unit_size = sizes.times(job.size, self.unit_tasks)
+        self.is_broken = False
         self.wanted, self.launches, self.tasks = 0, 0, []
-        self.waiting_since_s, self.last_launch_s = math.inf, -math.inf
+        self.submitted_s = self.waiting_since_s = math.inf
+        self.last_launch_s = -math.inf
 
     def __repr__(self):
         return self.name
@@ -86,6 +91,14 @@ class Task:
         return f"{self.work} on h{self.host}"
 
     @property
+    def is_ending(self):
+        """Whether the task has been killed, or its gang has lost a member."""
+        work = self.work
+        if not work.job.gang:
+            return self.dying
+        return work.is_broken or any(each.dying for each in work.tasks)
+
+    @property
     def is_paused(self):
         return self.loans.is_active
 
@@ -112,7 +125,7 @@ class State:
         reached: How often each check had something to judge.
         version: Changes whenever the tasks, the demand or the agents do.
         disturbed_s: The last time at which a job arrived, a fault happened or a window changed.
-        faulted_s, ended_s: The times of the last fault and of the last end of a task.
+        faulted_s: The time of the last fault.
         owners: The role that owns each owned host. Its hosts count as its guarantee.
     """
 
@@ -129,7 +142,7 @@ class State:
         self.tasks, self.observers, self.timeline = {}, [], []
         self.reached = Counter()
         self.version, self.disturbed_s = 0, 0.0
-        self.faulted_s = self.ended_s = -math.inf
+        self.faulted_s = -math.inf
         self._hosts, self._windows = {}, []
 
     @property
@@ -146,21 +159,20 @@ class State:
     # --- Changes ---------------------------------------------------------------------------------
 
     def arrive(self, work):
-        work.wanted, self.disturbed_s = work.job.count, self.now_s
+        work.wanted = work.job.count
+        work.submitted_s = self.disturbed_s = self.now_s
         self._changed(f"{work} arrives", work)
         self.notify("on_arrival", work)
 
-    def fault(self, lost_host):
+    def fault(self, text, lost_host=None):
         self.disturbed_s = self.faulted_s = self.now_s
-        if lost_host is None:
-            self._changed("the master fails over")
-        else:
+        if lost_host is not None:
             size = self.agents.pop(lost_host)
             if owner := self.owners.get(lost_host):
                 self.guarantees[owner] = sizes.minus(self.guarantees[owner], size)
             self._hosts.clear()
-            self._changed(f"h{lost_host} is lost")
-        self.notify("on_fault")
+        self._changed(text)
+        self.notify("on_fault", lost_host)
 
     def announce(self, window):
         self._windows.append(window)
@@ -202,8 +214,8 @@ class State:
         work = task.work
         del self.tasks[task.task_id]
         task.clock.set_speed(0)
-        self.ended_s = self.now_s
         work.tasks.remove(task)
+        work.is_broken = bool(work.tasks) and (work.is_broken or not finished)
         work.wanted -= finished and not work.job.repeats
         self._changed(f"{task} {'finishes' if finished else 'is gone'}", work)
         self.notify("on_end", task, finished)
@@ -248,23 +260,11 @@ class State:
 
     def keeps_away(self, window, work):
         """Return whether a task of the work that starts now may not use what a window books."""
-        if window.admits(work.job.role):
+        if window.admits(work.job.role) or (window.role and work.job.preemptible):
             return False
         if work.job.limit_s < math.inf:
             return self.now_s + work.job.limit_s > window.start_s
         return bool(window.role) and self.now_s >= window.start_s - window.lead_s
-
-    def reservations(self):
-        """Return the reservations that have started, or whose victims may have their notice."""
-        return [x for x in self.windows() if x.role and x.start_s <= self.now_s + _EARLY_NOTICE_S]
-
-    def reservation_against(self, work, unit):
-        """Return a reservation of the work's role that a unit of another role is in the way of."""
-        for window in self.reservations():
-            is_rival = window.admits(work.job.role) and not window.admits(unit[0].work.job.role)
-            if is_rival and any(task.host in window.hosts for task in unit):
-                return window
-        return None
 
     def open_hosts(self, work):
         """Return the work's agents without those that a window closes to it."""
@@ -288,33 +288,20 @@ class State:
     def may_use_surplus(self, work):
         return work.uses_surplus or all(size[2] for size in self.agents.values())
 
-    def kept_for_gpus(self, host, gpus):
-        """Return what free GPUs keep of their agent: half of a proportional part."""
-        size = self.agents[host]
-        return (*sizes.times(size, gpus / size[2] / 2)[:2], 0) if gpus > 0 else NOTHING
+    def usable(self, work, host, free):
+        """Return the part of `free` that the work may use.
 
-    def kept_after_preemption(self, host, gpus, without=()):
-        """Return what free GPUs keep from work that has preempted GPU tasks on their agent."""
-        tasks = (x for x in self.tasks.values() if x.host == host and x not in without)
-        used = sizes.total(task.work.size for task in tasks if task.work.size[2])
-        unused = sizes.excess(self.kept_for_gpus(host, self.agents[host][2]), used)
-        return tuple(map(min, self.kept_for_gpus(host, gpus), unused))
-
-    def usable(self, work, host, free, victims=()):
-        if work.size[2]:
+        Free GPUs keep half of their part of the agent's CPUs and memory from work without GPUs.
+        """
+        if work.size[2] or not free[2]:
             return free
-        if any(task.host == host and task.work.size[2] for task in victims):
-            return sizes.minus(free, self.kept_after_preemption(host, free[2], victims))
-        return sizes.minus(free, self.kept_for_gpus(host, free[2]))
-
-    def dominant_share(self, amount):
-        total = sizes.total(self.agents.values())
-        return max((amount[k] / total[k] for k in sizes.KINDS if total[k]), default=0)
+        size = self.agents[host]
+        return sizes.minus(free, sizes.times(size, free[2] / size[2] / 2))
 
     def _may_use_owned(self, work, host):
         if (owner := self.owners.get(host)) is None or work.is_under(owner):
             return True
-        return self.roles[owner].lend and self.role(work.owner[:-2]).borrow
+        return self.roles[owner].lend and self.role(work.role).borrow
 
     def usage(self, node, without=()):
         """Return what the tasks under a node of the share tree hold."""
@@ -324,14 +311,12 @@ class State:
             if work.tasks and work.is_under(node)
         )
 
-    def free(self, without=(), lent=()):
-        """Return what is free on each agent. The CPUs of paused tasks count only if `lent`."""
+    def free(self, without=()):
+        """Return what is free on each agent. Paused tasks still hold their CPUs."""
         free = dict(self.agents)
         for task in self.tasks.values():
             if task not in without:
                 free[task.host] = sizes.minus(free[task.host], task.work.size)
-        for task in lent:
-            free[task.host] = sizes.plus(free[task.host], (task.work.size[0], 0, 0))
         return free
 
     def units(self, tasks):
@@ -347,67 +332,24 @@ class State:
         limits = self.limits.items()
         return [sizes.minus(x, self.usage(k, without)) for k, x in limits if work.is_under(k)]
 
-    def room(
-        self,
-        work,
-        without=(),
-        *,
-        headroom=True,
-        rivals=(),
-        lent=(),
-        in_one_rack=False,
-        booked=None,
-        preempts=False,
-    ):
-        """Return how many of the work's units could start if the tasks in `without` were gone.
+    def fits(self, work, without=()):
+        """Return whether a unit of the work may start, once the tasks in `without` are gone."""
+        free, counts = self.free(without), Counter()
+        spare = sizes.minus(sizes.total(free.values()), self._kept_by_guarantees(work, without))
+        for host in self.open_hosts(work):
+            room = self.usable(work, host, free[host])
+            for window in self.windows():
+                if window.size and host in window.hosts and self.keeps_away(window, work):
+                    room = sizes.minus(room, window.size)
+            counts[work.job.same == "require" and self.rack(host)] += sizes.fitting(room, work.size)
+        allowed = (sizes.fitting(x, work.size) for x in (spare, *self.allowances(work, without)))
+        return min(max(counts.values(), default=0), *allowed) >= work.unit_tasks
 
-        Args:
-            headroom: Whether the idle guarantees of other roles have to stay free, and also what
-                they have reserved of an agent.
-            rivals: Other waiting work. The most that it could have booked is set aside.
-            lent: Tasks that lend their CPUs, which no rival can have booked.
-            in_one_rack: Whether to treat the preference for one rack as a requirement.
-            booked: What to set aside on each agent.
-            preempts: Whether the tasks in `without` are preempted for the work.
-        """
-        free, allowances = self.free(without, lent), self.allowances(work, without)
-        if headroom and (idle := self._idle_guarantees(work, without)) != NOTHING:
-            allowances.append(sizes.minus(sizes.total(free.values()), idle))
-        victims = without if preempts else ()
-        free = {host: self.usable(work, host, amount, victims) for host, amount in free.items()}
-        for window in self.windows() if headroom else ():
-            if window.size and self.keeps_away(window, work):
-                for host in free.keys() & window.hosts:
-                    free[host] = sizes.minus(free[host], window.size)
-        for host, amount in (booked or {}).items():
-            free[host] = sizes.minus(free[host], amount)
-            allowances = [sizes.minus(each, amount) for each in allowances]
-        for rival in rivals:
-            taken = (0, *rival.unit_size[1:]) if lent else rival.unit_size
-            allowances = [sizes.minus(each, rival.unit_size) for each in allowances]
-            for host in self.hosts(rival):
-                spare = max(0, self.free(without)[host][0]) if lent else 0
-                free[host] = sizes.minus(free[host], sizes.plus(taken, (spare, 0, 0)))
-        counts, by_rack = Counter(), in_one_rack or work.job.same == "require"
-        hosts = self.open_hosts(work)
-        if lent and self.guarantees:
-            # A borrower first takes its agent's free CPUs, which must not be kept for a guarantee.
-            unlent = {host: size[0] for host, size in self.free(without).items()}
-            spare = max(0, sum(unlent.values()) - self._idle_guarantees(work, without)[0])
-            hosts = hosts & {task.host for task in lent if unlent[task.host] <= spare}
-        for host in hosts:
-            if not by_rack or self.rack(host):
-                counts[by_rack and self.rack(host)] += sizes.fitting(free[host], work.size)
-        count = max(counts.values(), default=0)
-        count = min([count, *(sizes.fitting(each, work.size) for each in allowances)])
-        return count // work.unit_tasks
-
-    def could_run(self, work, *, headroom=False):
-        """Return whether a unit of the work would fit in the empty cluster."""
-        return self.room(work, set(self.tasks.values()), headroom=headroom) > 0
-
-    def _idle_guarantees(self, work, without):
-        borrows = self.role(work.owner[:-2]).borrow
+    def _kept_by_guarantees(self, work, without):
+        """Return the unused guarantees and ownership of other roles that the work may not use."""
+        if work.job.preemptible and not self.scenario.plan:
+            return NOTHING
+        borrows = self.role(work.role).borrow
         return sizes.total(
             sizes.excess(guarantee, self.usage(node, without))
             for node, guarantee in self.guarantees.items()
@@ -416,3 +358,14 @@ class State:
 
     def _is_lent(self, node):
         return self.roles[node].lend and not any(work.is_under(node) for work in self.waiting())
+
+    def is_within_guarantee(self, work, more, without=()):
+        """Return whether the work's role stays within its guarantee if it gets `more`."""
+        cpus, mem, gpus = self.guarantees.get(work.role, NOTHING)
+        held = sizes.plus(self.usage(work.role, without), more)
+        # A guarantee that names no GPUs does not restrict them.
+        return not any(sizes.excess(held, (cpus, mem, gpus or math.inf)))
+
+    def weighted_usage(self, node, more=NOTHING, without=()):
+        """Return what a node would hold with `more`, for each unit of its weight."""
+        return sizes.times(sizes.plus(self.usage(node, without), more), 1 / self.role(node).weight)

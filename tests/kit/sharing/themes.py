@@ -167,9 +167,9 @@ class Themes:
 
     def choice(self):
         """Return a claimant that has many valid victims, which differ in size and age."""
-        cause = self.pick("cheap", "waited", "guarantee", "guarantee", "own rank", "own rank")
+        cause = self.pick("young", "old", "guarantee", "guarantee", "own rank", "own rank")
         jobs, left, at_s = [], self.cpus, 0
-        step_s = (4, 9) if cause == "cheap" else (600, HOUR_S)
+        step_s = (4, 9) if cause == "young" else (600, HOUR_S)
         while left > 0:
             size = self.pick(SMALL, SMALL, MEDIUM) if left > 1 else SMALL
             count = self.between(1, min(4, left // size[0]))
@@ -255,9 +255,5 @@ class Themes:
             else:
                 job = self.stream(user, self.cpus + 1, scheduler="no-needs")
             jobs.append(replace(job, start_s=len(jobs) * self.between(0, 100)))
-        roles = self.roles()
-        twins = ["split", ""] if has_needs else [""]
-        if any(each.name == jobs[0].role and any(each.guarantee) for each in roles):
-            twins = ["without-guarantee"]
         length_s = (11 if has_streams else 30) * HOUR_S
-        return self.scenario(jobs, roles, 0, length_s=length_s, steady=True, twin=self.pick(*twins))
+        return self.scenario(jobs, self.roles(), 0, length_s=length_s, steady=True)

@@ -1,16 +1,14 @@
-"""The oracle's checks of pausing, windows, placement and past usage detect a faulty master."""
-
-from dataclasses import replace
+"""The oracle's checks of pausing, windows, placement and restarts detect a faulty master."""
 
 import pytest
 
 from master.core.agents import maintenance
 from master.core.calendar import reservations
-from master.core.roles import past_usage
+from master.core.roles import places
 from mesos_py.v1.agent_pb2 import Event
 from tests.kit.sharing import cluster, schedulers
 from tests.kit.sharing.runner import run
-from tests.kit.sharing.scenario import HOUR_S, Job, Plan, Role, Scenario, Window
+from tests.kit.sharing.scenario import HOUR_S, Fault, Job, Plan, Role, Scenario, Window
 
 pytestmark = pytest.mark.long
 
@@ -30,18 +28,16 @@ RACKS = Scenario(
     (Job("ann", 2, MEDIUM, gang=True, same="require", scheduler="jobs", hosts=(0, 1, 3)),),
     racks=("r1", "r2", "r1", "r2"),
 )
-GPUS = Scenario(
-    ((8, 16, 4),),
-    (Job("ann", 1, (2, 4, 2)), Job("bob", 6, start_s=9, surplus=True, scheduler="transactions")),
-)
+GPUS = Scenario(((8, 16, 4), MEDIUM), (Job("bob", 6, scheduler="transactions"),))
 OWNED = Scenario((LARGE, LARGE), (Job("ann", 8),), (Role("web", hosts=(1,)),), plan=Plan())
-STREAM = Job("ann", 5, MEDIUM, run_s=(210, 250, 290), repeats=True)
-NEWCOMER = Scenario(
-    (LARGE, LARGE),
-    (STREAM, replace(STREAM, user="bob", start_s=2000)),
-    length_s=6000,
-    steady=True,
-    half_life_s=900,
+PROMISE = Scenario(
+    (LARGE,),
+    (
+        Job("ann", 1, run_s=(HOUR_S,), limit_s=HOUR_S + 1),
+        Job("eve", 1, LARGE, start_s=10),
+        Job("bob", 1, start_s=20),
+    ),
+    faults=(Fault(600, user="eve"),),
 )
 
 
@@ -87,10 +83,9 @@ def without_owned_hosts(patch):
 
 
 FAULTS = {
-    "short-work-starts": (BURST, submitting(pausable=False)),
     "pause-is-permitted": (UNPAUSABLE, submitting(pausable=True)),
     "agent-is-not-overdrawn": (BURST, dropping_pauses(lambda pause: pause.seconds)),
-    "paused-unit-resumes": (BURST, dropping_pauses(lambda pause: not pause.seconds)),
+    "pause-is-used": (BURST, dropping_pauses(lambda pause: not pause.seconds)),
     "window-is-respected": (
         MAINTENANCE,
         lambda patch: patch.setattr(maintenance, "update_schedule", do_nothing),
@@ -100,12 +95,9 @@ FAULTS = {
         lambda patch: patch.setattr(reservations, "create", do_nothing),
     ),
     "gang-has-one-rack": (RACKS, submitting(gang=True)),
-    "free-gpus-keep-their-part": (GPUS, with_gpu_capability),
+    "gpu-agent-is-permitted": (GPUS, with_gpu_capability),
     "owned-host-is-respected": (OWNED, without_owned_hosts),
-    "past-usage-evens-out": (
-        NEWCOMER,
-        lambda patch: patch.setattr(past_usage, "start", do_nothing),
-    ),
+    "promise-is-kept": (PROMISE, lambda patch: patch.setattr(places, "recover", do_nothing)),
 }
 
 

@@ -4,72 +4,53 @@ from collections import Counter
 
 import pytest
 
-from tests.kit.sharing.generator import FIRST_FEATURE_SEED, FIRST_LAB_SEED, QUICK_SEEDS, generate
+from tests.kit.sharing.generator import FIRST_SEEDS, QUICK_COUNTS, QUICK_SEEDS, generate
 from tests.kit.sharing.runner import run
 
 pytestmark = pytest.mark.long
 
 CHUNK = 250
+# How many further seeds of each range the release check runs.
+EXTENDED_COUNTS = (2500, 1000, 500, 2000)
 # What the quick seeds must reach: every check, and the situations that some of them depend on.
 REACHED = (
+    "limit-holds",
+    "agent-is-not-overdrawn",
+    "guarantee-is-kept",
     "kill-has-notice",
-    "kill-has-claimant",
     "kill-has-cause",
     "cause: guarantee",
-    "cause: fair share, cheap",
-    "cause: fair share, waited",
-    "cause: own rank",
-    "cause: own cheap work",
-    "victim-keeps-share",
+    "cause: owned host",
+    "cause: reservation",
+    "cause: own priority",
+    "cause: own preemptible work",
+    "cause: fair share",
+    "cause: fair-share wait",
+    "cause: booking",
     "service-keeps-min-ready",
-    "batch-goes-first",
-    "kill-makes-room",
     "kill-is-used",
-    "victim-is-needed",
-    "kill-is-cheapest",
-    "limits-come-first",
-    "claim just before a time limit",
     "kills-stop",
-    "guarantee-starts",
-    "share-starts",
-    "own-engines-share",
-    "own-work-is-ordered",
-    "booking-is-kept",
-    "nothing-idles",
-    "idle under a booking",
-    "backfill",
-    "wait-is-explained",
-    "start-is-explained",
-    "limit-holds",
+    "promise-is-kept",
+    "restart during a promise",
     "finite-job-finishes",
+    "guarantee-starts",
+    "preemptible-work-yields",
+    "nothing-idles",
+    "idle for a near start",
+    "wait-is-explained",
     "usage-follows-shares",
-    "usage-follows-shares without needs",
-    "guarantee-is-a-floor",
-    "splitting-gains-nothing",
     "pause-is-permitted",
     "gang-pauses-whole",
-    "pause: share",
     "pause-is-used",
     "fault during a pause",
     "loan-is-short",
-    "agent-is-not-overdrawn",
     "pause-is-bounded",
-    "paused-unit-resumes",
-    "short work could pause",
-    "short-work-starts",
     "backfill before a window",
     "window-is-respected",
     "reservation-starts",
-    "cause: reservation",
-    "reservation-spares-limited-tasks",
     "gang-has-one-rack",
-    "gang-prefers-one-rack",
-    "free-gpus-keep-their-part",
-    "gpu-surplus-is-used",
-    "gpu-work-is-packed",
+    "gpu-agent-is-permitted",
     "owned-host-is-respected",
-    "cause: owned host",
-    "past-usage-evens-out",
 )
 
 
@@ -95,9 +76,9 @@ def test_quick_seeds_break_no_rule_and_reach_every_check():
 @pytest.mark.parametrize(
     "first",
     [
-        *range(180, 5000, CHUNK),
-        *range(FIRST_FEATURE_SEED + 100, 501_100, CHUNK),
-        *range(FIRST_LAB_SEED + 50, 1_000_550, CHUNK),
+        first + offset
+        for first, quick, count in zip(FIRST_SEEDS, QUICK_COUNTS, EXTENDED_COUNTS, strict=True)
+        for offset in range(quick, quick + count, CHUNK)
     ],
 )
 def test_further_seeds_break_no_rule(first):

@@ -1,12 +1,13 @@
 """Shrunk scenarios in which the master has broken a rule before."""
 
+from dataclasses import replace
 from math import inf
 
 import pytest
 
 from tests.kit.sharing.generator import generate
 from tests.kit.sharing.runner import run
-from tests.kit.sharing.scenario import Job, Plan, Role, Scenario, Window
+from tests.kit.sharing.scenario import Fault, Job, Plan, Role, Scenario, Window
 
 pytestmark = pytest.mark.long
 
@@ -18,15 +19,55 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
-    "gang-reclaimed-from-an-owned-host-spares-the-task-beside-it": Scenario(
-        agents=(LARGE, LARGE, LARGE),
-        jobs=(
-            Job("bob", 5, MEDIUM, gang=True),
-            Job("ann", 1),
-            Job("eve", 4, MEDIUM, role="web", start_s=602),
+    "failover-does-not-put-an-owners-later-job-first": Scenario(
+        (LARGE, MEDIUM),
+        (
+            Job("ann", 1, run_s=(7970,), limit_s=7971),
+            Job("bob", 3, MEDIUM, role="b/x", gang=True),
+            Job("bob", 1, role="b/x", start_s=1379, scheduler="jobs"),
         ),
-        roles=(Role("a", borrow=True), Role("web", lend=True, hosts=(1,))),
-        plan=Plan(),
+        faults=(Fault(2303.3),),
+    ),
+    "nothing-is-promised-ahead-of-work-whose-scheduler-restarts": Scenario(
+        (MEDIUM, LARGE),
+        (
+            Job("bob", 2, MEDIUM),
+            Job("dee", 2, MEDIUM, run_s=(4789,), limit_s=4790),
+            Job("ann", 1, start_s=1695),
+        ),
+        faults=(Fault(3071.3, user="dee"),),
+    ),
+    "fair-share-takes-no-booked-room-by-preempting-its-guest": Scenario(
+        (LARGE,),
+        (
+            Job("ann", 1, run_s=(15437,), limit_s=15438),
+            Job("eve", 1, LARGE),
+            Job("dee", 1, start_s=520),
+            Job("ann", 1, preemptible=True),
+        ),
+    ),
+    "promised-start-stays-ahead-of-a-booking-of-the-same-pass": Scenario(
+        (LARGE, MEDIUM),
+        (
+            Job("ann", 1, MEDIUM),
+            Job("ann", 2, MEDIUM, run_s=(59466, 39644)),
+            Job("ann", 1),
+            Job("ann", 1, MEDIUM, role="b", start_s=1947, scheduler="transactions"),
+            Job("ann", 1, MEDIUM, role="b", start_s=2119, run_s=(3334,), limit_s=3335, priority=1),
+            Job("bob", 1, start_s=2159),
+        ),
+        (Role("a", weight=2),),
+    ),
+    "no-start-is-promised-that-maintenance-forbids": Scenario(
+        ((4, 16, 0),) * 3,
+        (Job("ann", 3), Job("dee", 5, MEDIUM, start_s=6751, run_s=(595,), limit_s=600)),
+        windows=(Window((1, 2), 7451, 14176),),
+    ),
+    "rejected-transaction-does-not-restart-the-wait": Scenario(
+        ((4, 16, 0),) * 2,
+        (Job("ann", 2, scheduler="jobs"),),
+        length_s=72000,
+        windows=(Window((0, 1), 13641, 19719, "lab"),),
     ),
     "no-loan-delays-a-start-that-time-limits-guarantee": Scenario(
         agents=((4, 16, 0), (4, 16, 0)),
@@ -61,16 +102,6 @@ SCENARIOS = {
         plan=Plan(delay_s=0),
         length_s=108000,
         steady=True,
-        twin="split",
-    ),
-    "own-task-is-not-killed-only-to-bring-its-user-within-the-share": Scenario(
-        ((8, 16, 0), LARGE, (4, 8, 2)),
-        (
-            Job("ann", 2),
-            Job("bob", 2, (1, 2, 1), preemptible=True),
-            Job("cy", 2, (1, 2, 1), role="b/x", start_s=8663),
-            Job("cy", 6, (2, 1, 0), role="b/x", scheduler="jobs", priority=-1),
-        ),
     ),
     "gang-that-needs-a-gpu-agent-is-told-of-the-guarantee-in-its-way": Scenario(
         (LARGE, LARGE, (4, 8, 2)),
@@ -102,6 +133,7 @@ SCENARIOS = {
             Job("ann", 3, MEDIUM, start_s=1383, gang=True),
             Job("cy", 1, start_s=1554),
         ),
+        fair_share_wait_s=0,
     ),
     "gang-behind-its-owners-tasks-keeps-its-booking": Scenario(
         (LARGE, MEDIUM),
@@ -150,35 +182,16 @@ SCENARIOS = {
         ),
         steady=True,
     ),
-    "batch-work-that-has-waited-does-not-overtake-its-users-service": Scenario(
-        (LARGE, LARGE),
-        (
-            Job("bob", 2, LARGE),
-            Job("ann", 2, MEDIUM, role="c", start_s=1161),
-            Job("ann", 1, role="c", start_s=1184, min_ready=1),
-        ),
-    ),
-    "gang-finds-the-large-victim-that-small-ones-would-rule-out": Scenario(
-        (LARGE, MEDIUM),
-        (
-            Job("cy", 2, role="c"),
-            Job("cy", 3, role="c", gang=True),
-            Job("eve", 3, role="b", start_s=21, gang=True),
-        ),
-        (Role("a", guarantee=SMALL), Role("b", weight=3)),
-    ),
     "parent-cannot-preempt-on-its-subroles-guarantee": Scenario(
         (LARGE, LARGE),
         (Job("ann", 3), Job("eve", 2, role="b", start_s=27855)),
         (Role("b/x", guarantee=LARGE),),
     ),
-    "one-users-engines-share": Scenario(
-        (LARGE,), (Job("cy", 4, preemptible=True), Job("cy", 1, start_s=15, preemptible=True))
-    ),
     "kill-under-a-limit-is-used": Scenario(
         ((8, 16, 0), LARGE),
         (Job("bob", 3), Job("ann", 5, start_s=49), Job("bob", 2, (2, 1, 0), start_s=27)),
         (Role("a", limit=(11, inf, inf)),),
+        fair_share_wait_s=0,
     ),
     "gang-beyond-its-share-does-not-make-the-master-poll": Scenario(
         (LARGE, LARGE),
@@ -286,32 +299,6 @@ SCENARIOS = {
         ),
         (Role("a", guarantee=(3, 6, 0)),),
     ),
-    "room-left-to-the-offers-follows-the-users-priorities": Scenario(
-        (LARGE,),
-        (
-            Job("ann", 2, MEDIUM, run_s=(7914,), scheduler="no-needs"),
-            Job("bob", 3, role="c", start_s=3627),
-            Job("bob", 2, role="c", scheduler="transactions", priority=-1),
-            Job("bob", 1, LARGE),
-        ),
-    ),
-    "booking-yields-to-a-users-first-task": Scenario(
-        (LARGE,),
-        (
-            Job("bob", 2, MEDIUM, start_s=72, run_s=(13924,), limit_s=13925),
-            Job("bob", 1),
-            Job("cy", 1, MEDIUM, role="b", start_s=1192),
-            Job("ann", 1, MEDIUM, role="b", start_s=1322),
-        ),
-    ),
-    "batch-task-without-a-gpu-shields-no-gpu-service": Scenario(
-        (LARGE, MEDIUM, (4, 8, 2)),
-        (
-            Job("bob", 2, (1, 2, 1), min_ready=1),
-            Job("bob", 1),
-            Job("ann", 1, (1, 2, 1), start_s=9985),
-        ),
-    ),
 }
 
 
@@ -325,118 +312,81 @@ def test_scenario_breaks_no_rule(scenario):
 # Generated scenarios that reach a rare case and are too large to write out.
 SEEDS = {
     "loan-is-not-withdrawn-for-a-preemption-of-its-lender": 501459,
-    "short-work-borrows-beside-a-booking": 731037,
-    "owner-gets-its-share-despite-fragments-of-its-hosts": 502585,
-    "borrower-gets-its-share-of-the-whole-group": 502775,
     "lost-owned-host-entitles-to-nothing": 504215,
     "lost-owned-host-leaves-other-shares-intact": 505435,
-    "gang-under-a-plan-preempts-for-its-share": 897195,
     "nothing-is-booked-for-tasks-that-already-run": 897288,
-    "kill-leaves-room-for-its-claimant": 397285,
-    "evicted-gang-spares-other-victims": 503909,
-    "service-preempts-to-leave-maintenance": 502976,
-    "second-instance-preempts-to-leave-maintenance": 504566,
-    "ready-booking-survives-a-further-preemption": 422106,
-    "booking-under-a-guarantee-lapses": 20329,
     "transaction-does-not-backfill-into-a-reservation": 520031,
     "equal-users-of-a-role-take-turns": 30041,
-    "failover-does-not-make-a-victim-younger": 715465,
-    "gpu-job-takes-the-cpus-that-its-owners-service-may-not-use": 1474725,
-    "small-task-on-an-unusable-agent-does-not-make-a-booking-firm": 15613,
-    "gpu-job-that-takes-only-its-own-part-overtakes-nothing": 1283754,
-    "small-task-does-not-take-back-the-room-of-a-ready-shell": 1283779,
     "ready-service-keeps-its-room-if-its-users-batch-work-launches-first": 1485833,
     "booking-does-not-count-on-the-quota-of-borrowed-cpus": 883547,
     "gang-in-one-rack-preempts-elsewhere-for-headroom": 883582,
-    "small-job-starts-when-the-booking-of-a-gang-lapses": 1485899,
     "preemptible-work-yields-while-its-user-replaces-own-work": 96498,
-    "short-work-waits-for-victims-to-repay-an-overdraft": 921547,
     "undeclared-need-does-not-make-a-booking-firm": 421497,
-    "ready-shell-stays-ahead-of-a-newer-booking": 1020020,
     "search-of-600-agents-slows-down-while-nothing-changes": 1030374,
-    "gang-search-spares-a-large-victim": 1522,
-    "ending-task-counts-before-own-work": 1697,
-    "ending-tasks-on-every-agent-spare-a-gang": 3371,
-    "limit-is-free-only-when-the-victim-has-exited": 101032,
-    "preempted-job-does-not-take-its-place-back": 202757,
     "plan-limit-scales-the-demand": 2253,
-    "owner-at-a-rounded-target-is-no-victim": 2245,
     "ended-task-no-longer-covers-its-need": 2425,
     "impossible-need-does-not-unbind-a-booking": 2758,
     "backfill-is-not-left-to-the-offers": 3031,
-    "victim-on-another-agent-makes-headroom": 3034,
-    "idle-guarantee-of-a-subrole-counts-as-held": 3144,
     "placement-under-a-limit-stays-usable": 204772,
     "booking-stays-on-the-agent-where-it-has-collected": 301814,
-    "gang-does-not-take-the-room-of-an-earlier-preemption": 300843,
-    "room-under-a-limit-is-not-ready-before-the-victims-exit": 301344,
-    "victims-on-two-agents-make-room-and-headroom": 301884,
     "users-engines-do-not-undo-another-users-preemption": 301935,
     "consumers-are-within-one-task-of-their-targets": 301170,
-    "second-victim-is-judged-by-what-is-still-lacking": 301599,
-    "plan-in-resources-equalizes-dominant-shares": 303595,
-    "room-taken-from-a-service-goes-to-a-service": 304173,
-    "large-service-instance-does-not-go-before-batch-work": 400030,
-    "preemption-within-a-role-does-not-shield-the-role": 400287,
     "guarantee-smaller-than-a-gang-preempts-nothing": 402757,
-    "victim-does-not-take-the-headroom-that-it-leaves": 401598,
-    "transaction-waits-for-its-users-offer": 401488,
-    "only-the-need-that-passes-a-booking-goes-first": 421823,
-    "first-task-on-the-roles-share-passes-no-booking-of-that-role": 424431,
-    "engines-share-while-their-user-is-below-its-share": 424812,
-    "large-service-instance-spares-a-small-one": 424870,
-    "user-loses-no-task-for-one-that-has-yet-to-start": 431866,
     "unit-past-its-bound-lends-to-no-further-transaction": 500100,
     "short-work-that-cannot-pause-does-not-poll": 500137,
     "unit-past-its-bound-does-not-resume-on-a-new-loan": 500283,
     "loan-beside-an-idle-guarantee-is-used": 500317,
     "third-loan-on-an-agent-is-used": 500407,
     "gang-wants-other-agents-only-beyond-its-owned-hosts": 500245,
-    "borrower-with-its-share-of-the-group-does-not-preempt": 500425,
     "share-of-the-group-does-not-keep-a-gang-off-its-owned-host": 500775,
     "short-gang-borrows-beside-its-own-guarantee": 500597,
     "unit-that-takes-over-a-loan-gets-its-lease": 500777,
-    "fresh-gang-relieves-units-past-their-bound": 500840,
     "small-unit-resumes-once-a-large-one-covers-the-loans": 502053,
     "loan-stays-with-the-unit-whose-lease-covers-it": 502143,
-    "higher-priority-borrows-the-rest-of-an-own-paused-task": 502223,
-    "short-work-does-not-kill-the-task-that-it-has-paused": 502927,
-    "reservation-kills-nothing-for-a-gang-that-fits-elsewhere": 502771,
-    "loan-is-used-while-the-needs-victims-exit": 502350,
-    "idle-cpus-of-a-paused-task-cause-no-kill-loop": 503509,
     "long-task-takes-no-headroom-against-a-paused-task": 503320,
-    "short-work-waits-for-the-victims-of-others-and-kills-nothing": 500910,
-    "short-work-waits-for-the-victims-of-a-gang": 504703,
     "pause-for-headroom-ends-once-a-gang-has-idle-cpus": 500820,
-    "service-that-leaves-for-maintenance-displaces-own-cheap-work": 502266,
     **{f"loan-is-used-{seed}": seed for seed in (504120, 504553, 505797, 505886)},
-    **{f"loan-has-a-cause-{seed}": seed for seed in (505477, 505593)},
     **{f"no-loan-under-a-plan-{seed}": seed for seed in (502717, 695990)},
     "loan-does-not-open-a-guarantee-on-another-agent": 504980,
     "new-lender-is-not-used-up-by-an-earlier-borrower": 500150,
     "small-lender-is-released-once-a-gang-lends": 500053,
     "own-priority-spares-a-service-at-its-minimum": 40804,
     "gang-too-large-for-the-gpu-surplus-is-explained-on-a-busy-cluster": 40822,
-    "reservation-uses-all-that-it-takes-from-a-guarantee": 540059,
     "lender-is-lost-just-after-its-loan-begins": 540070,
     "cycle-sees-the-loan-chosen-before-a-transaction": 540390,
-    "each-of-several-claimants-gets-what-it-preempted": 40404,
-    "short-work-borrows-while-an-unused-guarantee-is-not-free": 540320,
     "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
-    "victim-of-other-work-is-no-lender": 560330,
     "gang-fills-its-reservation-before-other-agents": 560379,
-    "short-work-borrows-what-a-booked-start-can-spare": 560806,
     "preempted-job-takes-over-the-booking-of-its-users-later-job": 500534,
-    "gang-gains-no-right-from-a-needless-kill-of-its-users-work": 904,
-    "victim-is-spared-if-a-later-victim-frees-the-guarantee": 3694,
-    "important-work-inherits-a-wait-that-no-booking-interrupted": 2788,
-    "booking-for-part-of-a-share-yields-to-a-whole-task": 4620,
+}
+# In these, a fair share must be able to preempt any work.
+SEEDS_WITH_FAIR_SHARE_WAIT = {
+    "kill-leaves-room-for-its-claimant": 397285,
+    "ready-booking-survives-a-further-preemption": 422106,
+    "limit-is-free-only-when-the-victim-has-exited": 101032,
+    "preempted-job-does-not-take-its-place-back": 202757,
+    "victim-on-another-agent-makes-headroom": 3034,
+    "gang-does-not-take-the-room-of-an-earlier-preemption": 300843,
+    "room-under-a-limit-is-not-ready-before-the-victims-exit": 301344,
+    "victims-on-two-agents-make-room-and-headroom": 301884,
+    "victim-does-not-take-the-headroom-that-it-leaves": 401598,
+    "loan-is-used-while-the-needs-victims-exit": 502350,
+    "idle-cpus-of-a-paused-task-cause-no-kill-loop": 503509,
+    "each-of-several-claimants-gets-what-it-preempted": 40404,
 }
 
 
 @pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS)
 def test_generated_scenario_breaks_no_rule(seed):
     result = run(generate(seed))
+
+    assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize(
+    "seed", SEEDS_WITH_FAIR_SHARE_WAIT.values(), ids=SEEDS_WITH_FAIR_SHARE_WAIT
+)
+def test_generated_scenario_breaks_no_rule_with_a_fair_share_wait_of_zero(seed):
+    result = run(replace(generate(seed), fair_share_wait_s=0))
 
     assert not result.violation, result.report()
 

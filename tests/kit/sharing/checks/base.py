@@ -2,12 +2,17 @@
 
 from tests.kit.sharing.state import Violation
 
+# The time in which work that is owed resources must start, apart from a plan's own delays.
+START_S = 20
+# For how long the master keeps agents closed for queued work that it expects back after a restart.
+_AWAIT_S = 60
+
 
 class Check:
     """An observer of the state. It raises `Violation` when the master breaks a rule."""
 
-    def __init__(self, cluster, shares):
-        self.cluster, self.state, self.shares = cluster, cluster.state, shares
+    def __init__(self, cluster):
+        self.cluster, self.state = cluster, cluster.state
 
     def reach(self, name):
         """Count that a check had something to judge."""
@@ -24,8 +29,8 @@ class Check:
     def on_arrival(self, work):
         """Handle a new job."""
 
-    def on_fault(self):
-        """Handle a failover or the loss of an agent."""
+    def on_fault(self, lost_host):
+        """Handle a failover, the restart of a scheduler or the loss of an agent."""
 
     def on_window(self):
         """Handle a window that was booked, or has closed its agents, started or ended."""
@@ -50,3 +55,25 @@ class Check:
 
     def on_finish(self):
         """Handle the end of the run."""
+
+
+class QuietCheck(Check):
+    """A check that looks at the cluster once nothing has changed for `quiet_s`."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        plan = self.state.scenario.plan
+        self.quiet_s = START_S + (plan.delay_s + plan.grace_s if plan else 0)
+
+    def on_change(self):
+        state, version = self.state, self.state.version
+
+        def look():
+            if state.version == version:
+                self.on_quiet()
+
+        recovery_s = max(0, state.faulted_s + _AWAIT_S - state.now_s)
+        self.cluster.after(recovery_s + self.quiet_s, look)
+
+    def on_quiet(self):
+        raise NotImplementedError

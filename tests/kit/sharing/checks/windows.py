@@ -4,14 +4,21 @@ import math
 from functools import partial
 
 from tests.kit.sharing import sizes
-from tests.kit.sharing.checks.base import Check
-from tests.kit.sharing.checks.waits import START_S, QuietCheck
+from tests.kit.sharing.checks.base import START_S, Check, QuietCheck
 
 _PUNCTUAL_S = 5
 
 
+def _excludes(window, task):
+    job = task.work.job
+    return not (window.admits(job.role) or (window.role and job.preemptible))
+
+
 class WindowsAreRespected(Check):
-    """No task starts into a window of others, and no pause pushes a task into one."""
+    """No task starts into a window of others, and no pause pushes a task into one.
+
+    Preemptible work may use a reservation, because it yields at once.
+    """
 
     def on_launch(self, task):
         for window in self._windows_on(task):
@@ -31,14 +38,14 @@ class WindowsAreRespected(Check):
     def _windows_on(self, task):
         # A launch may already be on its way when the operator books the agent.
         known = (x for x in self.state.windows() if x.announced_s < self.state.now_s - 0.01)
-        return [x for x in known if task.host in x.hosts and not x.admits(task.work.job.role)]
+        return [x for x in known if task.host in x.hosts and _excludes(x, task)]
 
     def _require_room(self, rule, window, task):
         state = self.state
         staying = [
             each.work.size
             for each in state.tasks.values()
-            if each.host == task.host and not window.admits(each.work.job.role)
+            if each.host == task.host and _excludes(window, each)
             if each is task or (each.deadline_s > window.start_s and not each.dying)
         ]
         left = sizes.minus(state.agents[task.host], state.booked(window, task.host))
@@ -49,8 +56,8 @@ class WindowsAreRespected(Check):
 class ReservationsStart(QuietCheck):
     """A role's waiting work gets its reservation within 5 s of the start, or 20 s if it is late."""
 
-    def __init__(self, cluster, shares):
-        super().__init__(cluster, shares)
+    def __init__(self, cluster):
+        super().__init__(cluster)
         self._ended_s = {}
         for window in self.state.scenario.windows:
             if window.role:
@@ -60,8 +67,8 @@ class ReservationsStart(QuietCheck):
     def on_end(self, task, finished):
         self._ended_s[task.work] = self.state.now_s
 
-    def on_quiet(self, quiet_s):
-        since_s = self.state.now_s - quiet_s
+    def on_quiet(self):
+        since_s = self.state.now_s - self.quiet_s
         for window in self.state.windows():
             if window.role and window.start_s <= since_s:
                 self._require_start(window, self.state.now_s)

@@ -1,0 +1,48 @@
+"""Small scenarios that pin down choices of the scheduler which no invariant judges."""
+
+import pytest
+
+from tests.kit.sharing.runner import run
+from tests.kit.sharing.scenario import HOUR_S, Job, Scenario
+
+pytestmark = pytest.mark.long
+
+SMALL, MEDIUM = (1, 2, 0), (2, 4, 0)
+
+
+def jobs_that(event, scenario):
+    """Return the name of the job in each line of the timeline that reports an event."""
+    result = run(scenario)
+    assert not result.violation, result.report()
+    return [text.split()[0] for _, text in result.timeline if event in text]
+
+
+def test_interactive_job_starts_before_its_users_earlier_batch_job():
+    batch = {"run_s": (HOUR_S,)}
+    shell = Job("ann", 1, start_s=20, interactive=True, **batch)
+    jobs = Job("ann", 1, **batch), Job("ann", 1, start_s=10, **batch), shell
+
+    assert jobs_that("h0 starts", Scenario((SMALL,), jobs)) == ["j0", "j2", "j1"]
+
+
+def test_freed_gpu_goes_to_the_user_who_holds_fewer_gpus_but_more_cpus():
+    gpu = (1, 2, 1)
+    running = Job("ann", 2, gpu), Job("bob", 1, (4, 8, 1)), Job("cy", 1, gpu, run_s=(HOUR_S,))
+    waiting = Job("ann", 1, gpu, start_s=10), Job("bob", 1, gpu, start_s=20)
+
+    assert jobs_that("h0 starts", Scenario(((16, 32, 4),), running + waiting))[4:] == ["j4"]
+
+
+def test_fair_share_spares_a_service_while_its_owner_runs_batch_work():
+    service, batch = Job("ann", 2, min_ready=1, hosts=(0,)), Job("ann", 2, hosts=(1,))
+    jobs = service, batch, Job("bob", 1, start_s=HOUR_S, hosts=(0,))
+
+    assert jobs_that("is killed", Scenario((MEDIUM, MEDIUM), jobs, fair_share_wait_s=0)) == []
+
+
+@pytest.mark.parametrize(("held", "paused"), [(1, []), (3, ["j0"])])
+def test_short_work_pauses_only_a_user_who_is_above_the_share(held, paused):
+    short = Job("bob", 1, start_s=600, run_s=(40,), limit_s=60)
+    jobs = Job("ann", held, pausable=True), Job("cy", 4 - held), short
+
+    assert jobs_that("is paused", Scenario(((4, 16, 0),), jobs)) == paused
