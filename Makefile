@@ -145,7 +145,7 @@ fuzz: setup ## fuzz the HTTP/2 server with atheris; FUZZ_SECONDS=300
 mutants: setup-with-spark ## disable each authorization check in turn; ONLY=master/uploads selects some
 	@$(BIN)/python -m tools.mutants $(ONLY)
 
-scheduler-mutants: setup ## break the allocator's rules in turn, for the sharing oracle to notice
+scheduler-mutants: setup ## break the allocator's rules in turn, for the tests to notice
 	@$(BIN)/python -m tools.mutants.scheduler $(ONLY)
 
 bench: setup-with-spark ## run the benchmarks and save plots and JSON; NAME=launch selects one

@@ -1,5 +1,6 @@
-"""Apply each mutation of the allocator in turn, and list those that `tests.kit.sharing` misses.
+"""Apply each mutation of the allocator in turn, and list those that the tests miss.
 
+A mutation that names a test must fail that test. Any other must fail `tests.kit.sharing`.
 The exit status is 0 if every mutant was killed, 1 if any survived, and 2 if there is no verdict.
 """
 
@@ -20,11 +21,12 @@ from tools.mutants.scheduler_mutations import MUTATIONS, Mutation
 ALL_KILLED, SURVIVORS, NO_VERDICT = 0, 1, 2
 _ROOT: Final = Path(__file__).parents[2]
 _ORACLE: Final = (sys.executable, "-m", "tests.kit.sharing", "--quick", "--stop")
+_PYTEST: Final = (sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider")
 _FAILURE: Final = re.compile(r"^FAILED (.+): (\d+)$", re.MULTILINE)
 
 
 class NoVerdict(Exception):
-    """The test oracle (`tests.kit.sharing`) failed without reporting a violated sharing rule."""
+    """The oracle or a test could not run, so it says nothing about a mutation."""
 
 
 def read_verdict(status: int, output: str) -> str:
@@ -39,28 +41,50 @@ def read_verdict(status: int, output: str) -> str:
     return f"{failure[1]} on seed {failure[2]}"
 
 
-def _run_oracle(copy: Path, *, caches_bytecode: bool) -> str:
+def read_test_verdict(status: int, output: str) -> str:
+    """Return the name of the first test that failed in pytest's output, or "" if all passed."""
+    if status == 0:
+        return ""
+    failure = re.search(r"^FAILED \S+?::(\w+)", output, re.MULTILINE)
+    if status != 1 or failure is None:
+        raise NoVerdict(f"pytest could not run the test:\n{output}")
+    return failure[1]
+
+
+def _first_failure(tests: list[str], copy: Path, *, caches_bytecode: bool) -> str:
+    """Run the tests, or the oracle if there are none. Return what failed, or ""."""
     environment = {**os.environ, "PYTHONPATH": str(copy)}
     # Do not cache a mutant's bytecode. Python could reuse it for the next mutant if both source
     # files have the same size.
     environment["PYTHONDONTWRITEBYTECODE"] = "" if caches_bytecode else "1"
+    command, read = ((*_PYTEST, *tests), read_test_verdict) if tests else (_ORACLE, read_verdict)
     done = subprocess.run(
-        _ORACLE, cwd=copy, env=environment, capture_output=True, text=True, check=False
+        command, cwd=copy, env=environment, capture_output=True, text=True, check=False
     )
-    return read_verdict(done.returncode, done.stdout + done.stderr)
+    return read(done.returncode, done.stdout + done.stderr)
+
+
+def _require_passing(mutations: list[Mutation], copy: Path) -> None:
+    """Raise NoVerdict unless everything that is to judge the mutations passes without them."""
+    tests = sorted({each.test for each in mutations if each.test})
+    if tests and (failure := _first_failure(tests, copy, caches_bytecode=True)):
+        raise NoVerdict(f"a test fails without a mutation: {failure}")
+    needs_oracle = not all(each.test for each in mutations)
+    if needs_oracle and (failure := _first_failure([], copy, caches_bytecode=True)):
+        raise NoVerdict(f"the oracle fails without a mutation: {failure}")
 
 
 def _run(mutations: list[Mutation], copy: Path) -> int:
     mutated = [each.apply((copy / each.path).read_text()) for each in mutations]
-    if failure := _run_oracle(copy, caches_bytecode=True):
-        raise NoVerdict(f"the oracle fails without a mutation: {failure}")
+    _require_passing(mutations, copy)
     survivors = 0
     for mutation, text in zip(mutations, mutated, strict=True):
         file = copy / mutation.path
         original = file.read_text()
         replace_file(file, text)
         _say(f"{mutation.name}: ")
-        failure = _run_oracle(copy, caches_bytecode=False)
+        tests = [mutation.test] if mutation.test else []
+        failure = _first_failure(tests, copy, caches_bytecode=False)
         replace_file(file, original)
         survivors += not failure
         _say(f"killed by {failure}\n" if failure else "SURVIVED\n")
