@@ -1,4 +1,4 @@
-"""Small scenarios that pin down choices of the scheduler which no invariant judges."""
+"""Small scenarios that pin down single choices of the scheduler."""
 
 import pytest
 
@@ -46,3 +46,16 @@ def test_short_work_pauses_only_a_user_who_is_above_the_share(held, paused):
     jobs = Job("ann", held, pausable=True), Job("cy", 4 - held), short
 
     assert jobs_that("is paused", Scenario(((4, 16, 0),), jobs)) == paused
+
+
+def test_fair_share_preempts_preemptible_work_for_a_new_user():
+    jobs = Job("ann", 2, preemptible=True), Job("bob", 1, start_s=HOUR_S)
+
+    assert jobs_that("is killed", Scenario((MEDIUM,), jobs)) == ["j0"]
+
+
+def test_promised_small_task_starts_before_a_later_one_of_a_role_that_holds_less():
+    running = Job("ann", 1), Job("ann", 1, run_s=(HOUR_S,), limit_s=HOUR_S + 1)
+    waiting = Job("bob", 1, start_s=10), Job("cy", 1, role="b", start_s=20)
+
+    assert jobs_that("h0 starts", Scenario((MEDIUM,), running + waiting))[2:] == ["j2"]

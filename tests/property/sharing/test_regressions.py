@@ -19,6 +19,11 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "guest-beside-a-subroles-unused-guarantee-is-not-killed-in-a-loop": Scenario(
+        (LARGE, LARGE),
+        (Job("cy", 1), Job("bob", 2, MEDIUM, role="b", preemptible=True)),
+        (Role("b/x", guarantee=LARGE),),
+    ),
     "failover-does-not-put-an-owners-later-job-first": Scenario(
         (LARGE, MEDIUM),
         (
