@@ -56,6 +56,21 @@ def test_fair_share_preempts_preemptible_work_for_a_new_user():
 
 def test_promised_small_task_starts_before_a_later_one_of_a_role_that_holds_less():
     running = Job("ann", 1), Job("ann", 1, run_s=(HOUR_S,), limit_s=HOUR_S + 1)
-    waiting = Job("bob", 1, start_s=10), Job("cy", 1, role="b", start_s=20)
+    waiting = Job("bob", 1, start_s=3000), Job("cy", 1, role="b", start_s=3100)
 
     assert jobs_that("h0 starts", Scenario((MEDIUM,), running + waiting))[2:] == ["j2"]
+
+
+def test_booking_preempts_nothing_if_earlier_preemptible_work_is_also_in_its_way():
+    early, late = Job("ann", 1, preemptible=True), Job("bob", 1, start_s=200, preemptible=True)
+    limited = Job("cy", 1, run_s=(HOUR_S,), limit_s=HOUR_S + 1)
+    jobs = early, late, limited, Job("eve", 1, (4, 8, 0), start_s=100)
+
+    assert jobs_that("is killed", Scenario(((4, 8, 0),), jobs)) == []
+
+
+@pytest.mark.parametrize(("wait_s", "killed"), [(HOUR_S, ["j0"]), (3 * HOUR_S, [])])
+def test_fair_share_wait_preempts_only_a_task_that_outlasts_it(wait_s, killed):
+    jobs = Job("ann", 2, run_s=(2 * HOUR_S,)), Job("bob", 1, start_s=60)
+
+    assert jobs_that("is killed", Scenario((MEDIUM,), jobs, fair_share_wait_s=wait_s)) == killed

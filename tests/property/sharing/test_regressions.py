@@ -19,6 +19,16 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "preempted-job-does-not-take-the-start-promised-to-its-owners-next-job": Scenario(
+        ((4, 16, 0),) * 2,
+        (
+            Job("bob", 3, role="b"),
+            Job("bob", 1, MEDIUM, role="b"),
+            Job("ann", 3, run_s=(465,), limit_s=600),
+        ),
+        (Role("b/x", guarantee=LARGE),),
+        fair_share_wait_s=0,
+    ),
     "guest-beside-a-subroles-unused-guarantee-is-not-killed-in-a-loop": Scenario(
         (LARGE, LARGE),
         (Job("cy", 1), Job("bob", 2, MEDIUM, role="b", preemptible=True)),
