@@ -17,7 +17,7 @@ from agent.advertised import Listening, warn_if_unreachable
 from agent.api.metrics import PREFIX
 from agent.checkpoint import cleanup, heartbeat, migrate
 from agent.containers.containerizers import image_runtimes
-from agent.daemon import background, foundation, reboots, settings, wiring
+from agent.daemon import background, foundation, predecessors, reboots, settings, wiring
 from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
@@ -86,6 +86,7 @@ class AgentDaemon:
                     flags.containerizers, runc=bool(flags.image_providers)
                 ),
             )
+            await asyncio.to_thread(predecessors.require_no_abandoned_tasks, base.work_dir, info)
             registration = self._registration = Registration(base, port, shutdown)
             parts = await wiring.wire(
                 stack, base, server, info, registration, shutdown, self._created

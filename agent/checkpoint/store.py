@@ -17,11 +17,12 @@ from pathlib import Path
 from typing import Final
 
 from agent.checkpoint.copies import remove_database
-from agent.core.recovery import Record
+from agent.core.recovery import Record, agent_record
 from agent.core.state.journal import DURABLE_KINDS, Change, Kind
 from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
+from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.checkpoint")
 
@@ -212,6 +213,24 @@ def read_records(db: sqlite3.Connection) -> list[Record]:
         for kind, key, crc, data in rows
         if kind in _KINDS
     ]
+
+
+def peek_agent(work_dir: Path) -> pb.AgentInfo | None:
+    """Return the agent that registered from a work directory, or None if that cannot be read.
+
+    The directory may be in use by another agent, or on a full disk.
+    """
+    path = work_dir / NAME
+    try:
+        # Even a read-only connection creates the WAL files if they are missing.
+        mode = "mode=ro" if Path(f"{path}-wal").exists() else "immutable=1"
+        uri = f"{path.absolute().as_uri()}?{mode}"
+        with contextlib.closing(sqlite3.connect(uri, uri=True)) as db:
+            rows = db.execute("SELECT crc, data FROM records WHERE kind = ?", (str(Kind.AGENT),))
+            saved = agent_record([Record(Kind.AGENT, (), _checked(*row)) for row in rows])
+    except (sqlite3.Error, OSError, InvalidValue):
+        return None
+    return None if saved is None else saved.info
 
 
 def apply(db: sqlite3.Connection, changes: Iterable[Change]) -> None:

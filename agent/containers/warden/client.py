@@ -23,6 +23,9 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.warden")
 
+# -S skips site-packages, which speeds up the start. `census` recognizes wardens by these
+# arguments, including the wardens of the previous release.
+PYTHON_ARGUMENTS: Final = ("-P", "-S", "-X", "utf8", "-m", "agent.containers.warden")
 # Number of queued "forget" messages that triggers a write by itself.
 _FORGET_BATCH: Final = 100
 # While the warden has more than BUSY_STARTS starts queued, its messages are collected for up to
@@ -294,17 +297,7 @@ def _spawn_warden(
     root = str(Path(__file__).parents[3])
     arguments = [str(warden_end.fileno()), work_dir, on_agent_loss.value, str(recovery_timeout_s)]
     return subprocess.Popen(
-        # -S skips site-packages, which speeds up the start.
-        [
-            sys.executable,
-            "-P",
-            "-S",
-            "-X",
-            "utf8",
-            "-m",
-            "agent.containers.warden",
-            *arguments,
-        ],
+        [sys.executable, *PYTHON_ARGUMENTS, *arguments],
         env={"PATH": os.environ.get("PATH", ""), "PYTHONPATH": root},
         cwd="/",
         stdin=subprocess.DEVNULL,

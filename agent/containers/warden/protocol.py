@@ -54,6 +54,9 @@ SOCKET_NAME: Final = "warden.sock"
 ENDS_NAME: Final = "warden.ends"
 # The file is one frame that starts with ["format", version]. Without that, the version is 1.
 ENDS_FORMAT: Final = 1
+# The agent's lock file. The warden keeps it open without locking it, so that the warden's open
+# files show where the work directory is after a move.
+LOCK_NAME: Final = "lock"
 
 
 def pack(messages: Iterable[list[Any]]) -> bytes:

@@ -116,6 +116,9 @@ class Warden:
             self._listener = _listen(self._work_dir)
             with open_root(self._work_dir) as root:
                 self._socket_file = os.open(protocol.SOCKET_NAME, os.O_PATH, dir_fd=root)
+                with contextlib.suppress(FileNotFoundError):
+                    # The descriptor stays open for `census` to find.
+                    os.open(protocol.LOCK_NAME, os.O_PATH, dir_fd=root)
             self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
         while not self._done:
             for key, mask in self._selector.select(self._select_timeout_s()):

@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers.warden import client
+from agent.containers.warden import census, client
+from agent.daemon import predecessors
+from mesos_py.errors import HostNotReady
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
 from tests.kit.agent.fake_master import FakeMaster, eventually, processes_of, until_gone
@@ -135,3 +137,44 @@ async def test_warden_kills_its_tasks_and_exits_if_the_work_dir_was_removed(mast
     shutil.rmtree(host.work_dir)
     await until_gone(warden)
     assert processes_of("t") == []
+
+
+async def test_agent_does_not_start_beside_tasks_that_it_cannot_recover(
+    master, host, tmp_path, monkeypatch
+):
+    address = ("--hostname", tmp_path.name.replace("_", "-"), "--advertise-port", "5061")
+    agent = await host.start(*address)
+    master.run(command("t", "exec sleep 600"))
+    pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
+    same = pb.AgentInfo(hostname=address[1], ip="127.0.0.1", port=5061)
+    other = pb.AgentInfo(hostname=address[1], ip="127.0.0.1", port=5062)
+    old, new = host.work_dir, Host(master, tmp_path / "new")
+    check = predecessors.require_no_abandoned_tasks
+    await host.leave()
+
+    refused = new.launch(*address)
+    assert await refused.ended() == 1
+    assert f"`--work-dir {old} --recover cleanup`" in refused.log.read_text()
+    check(new.work_dir, other)
+    check(old, same)
+
+    copy = shutil.copytree(old, tmp_path / "copy", ignore=shutil.ignore_patterns("*.sock"))
+    with pytest.raises(HostNotReady, match=f"ran in {old} before"):
+        check(copy, other)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "getuid", lambda: os.geteuid() + 1)
+        assert warden_of(agent) not in [each.process.pid for each in census.find_wardens()]
+
+    moved = host.work_dir = old.rename(tmp_path / "moved")
+    old.mkdir()
+    check(moved, same)
+    with pytest.raises(HostNotReady, match=f"ran in {moved} before"):
+        check(old, same)
+
+    # A warden of 0.5.0 does not keep the lock file open, so only its original path is known.
+    (moved / "lock").unlink()
+    monkeypatch.setattr(predecessors, "_WIPE_TIMEOUT_S", 0)
+    with pytest.raises(HostNotReady, match="was wiped or replaced"):
+        check(old, same)
+    assert processes_of("t") == [pid]
