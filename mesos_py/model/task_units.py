@@ -31,7 +31,7 @@ LABELS: Final = (
 # minutes plus the default grace period, which `run` and jobs add to the time limit.
 MAX_SHORT_LIMIT_S: Final = 610.0
 # A task that declares a `revocation_cost` below this value is preemptible.
-_CHEAP_COST: Final = 60.0
+PREEMPTIBLE_BELOW: Final = 60.0
 MAX_PRIORITY: Final = 1000
 _MAX_READY: Final = 2**31 - 1
 
@@ -71,7 +71,7 @@ def is_short(limit_s: float | None) -> bool:
 
 
 def is_preemptible(revocation_cost: float | None) -> bool:
-    return revocation_cost is not None and revocation_cost < _CHEAP_COST
+    return revocation_cost is not None and revocation_cost < PREEMPTIBLE_BELOW
 
 
 def check_priority(field: str, value: object) -> int:

@@ -241,13 +241,25 @@ class Pass:
             verdict = self.verdicts[wait]
             if wait.kind in self._blocked:
                 verdict.block_like(self._blocked[wait.kind])
-            elif self._competes(wait, holder):
+            elif self._may_precede(wait, holder) and self._competes(wait, holder):
                 served = self._serve(wait, 1, verdict.left, is_firm=True)
                 is_extra = (wait.need.service or wait.need.interactive) and not verdict.left
                 if (served and not is_extra) or (verdict.keeps_booking and not verdict.is_small):
                     return True
             order.advance(is_done=True)
         return False
+
+    def _may_precede(self, wait: Wait, holder: Wait) -> bool:
+        """Return whether work that is ahead in its user's order may take the place of `holder`.
+
+        A promised start gives way only if somebody has asked for that order. An older job that
+        merely waits again, as after a failure, comes next.
+        """
+        if not holder.is_promised or wait.contender.owner != holder.contender.owner:
+            return True
+        is_moved = wait.queued_s < wait.submitted_s or holder.queued_s > holder.submitted_s
+        outranks = self._policy.ranking.outranks(wait.contender, holder.contender)
+        return is_moved or outranks or wait.importance > holder.importance
 
     def _competes(self, wait: Wait, holder: Wait) -> bool:
         """Return whether serving `holder` first could keep the next task of `wait` waiting."""

@@ -12,7 +12,7 @@ from mesos_py.allocation import Tenant
 from mesos_py.model.loans import Loans
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import TASK_RUNNING, is_terminal
-from mesos_py.model.task_units import is_preemptible
+from mesos_py.model.task_units import PREEMPTIBLE_BELOW, is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI
 
@@ -143,11 +143,12 @@ class TenantLedger(Ledger):
         the task's loans must clear that cache.
         """
         unit, known, loans = task.unit, task.tenant, task.loans or _NO_LOANS
-        # A task that is being killed no longer counts for its service or gang, and has no more work
-        # to lose.
-        is_stopping = task.kill_pending and task.has_long_grace
+        # A task that is being killed no longer counts for its service or gang. It is the cheapest
+        # victim, but may be saving a checkpoint, so it does not become preemptible.
+        is_stopping, cost = task.kill_pending and task.has_long_grace, task.revocation_cost
         if is_stopping:
             unit = unit._replace(gang="", service="", min_ready=0)
+            cost = 0.0 if is_preemptible(cost) else PREEMPTIBLE_BELOW
         can_pause = unit.pausable and task.can_lend_on(self._agents[task.agent_id])
         is_idle = task.idle is not None and task.idle.is_reclaimable
         is_constant = missing is EMPTY and not unit.service and not is_idle
@@ -165,7 +166,7 @@ class TenantLedger(Ledger):
             task.task_id,
             held.unreserved,
             task.launched_s,
-            0.0 if is_stopping else task.revocation_cost,
+            cost,
             task.short,
             task.precedence,
             task.agent_id,

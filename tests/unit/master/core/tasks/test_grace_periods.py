@@ -15,12 +15,14 @@ HOUR = 3600
 class Scene:
     """A full agent whose four tasks are instances of a service with a long grace period."""
 
-    def __init__(self, grace_s=HOUR, **options):
+    def __init__(self, grace_s=HOUR, cost=None, **options):
         self.world = World(Options(agent_ping_s=1e9, **options))
         self.agent, self.owner = self.world.agent(), self.world.framework("owner")
         tasks = [self.world.task(f"t{number}") for number in range(4)]
         for task in tasks:
             task.kill_policy.grace_period.nanoseconds = grace_s * 10**9
+            if cost is not None:
+                task.revocation_cost = cost
             task.labels.labels.add(key="mesos_py.service", value="db")
             task.labels.labels.add(key="mesos_py.min_ready", value="4")
         self.owner.launch(self.owner.offers()[0], *tasks)
@@ -54,9 +56,11 @@ def test_kill_gets_at_most_the_longest_grace_and_a_further_kill_only_shortens_it
     assert scene.graces() == [600, 600, 20, 20, 20]
 
 
-@pytest.mark.parametrize("limit_s", [30, 120])
-def test_stopping_task_keeps_its_grace_until_other_work_needs_its_share(limit_s):
-    scene = Scene(revocation_kill_grace_s=limit_s)
+@pytest.mark.parametrize(
+    ("cost", "limit_s", "cut"), [(0, 30, [30]), (0, 120, [120]), (None, 30, [])]
+)
+def test_fair_share_cuts_the_grace_of_a_stopping_task_only_if_it_is_preemptible(cost, limit_s, cut):
+    scene = Scene(cost=cost, revocation_kill_grace_s=limit_s)
     for number in range(4):
         scene.owner.kill(f"t{number}")
     scene.graces()
@@ -66,7 +70,7 @@ def test_stopping_task_keeps_its_grace_until_other_work_needs_its_share(limit_s)
     scene.ask_for_a_cpu()
     scene.world.advance(20)
 
-    assert scene.graces() == [limit_s]
+    assert scene.graces() == cut
     assert scene.world.cluster.counters["tasks_preempted"] == 0
     scene.world.check()
 
