@@ -78,6 +78,8 @@ class Booker:
         self._model = model
         self._vacancies = vacancies
         self._searches = 0
+        # The agents that booked work would take if they had room sooner than it expects.
+        self._contested: Mask = 0
         # The agents that booked small tasks could use, and the users whose small tasks wait.
         self._small_agents: Mask = 0
         self._small_owners: set[tuple[str, str]] = set()
@@ -119,7 +121,7 @@ class Booker:
         if not self._model.is_guest(wait):
             has_wait = policy.options.fair_share_wait_s < math.inf
             is_divisible = has_wait and covers(self._held_by_user(wait), wait.size)
-            return is_divisible and not verdict.is_entitled
+            return is_divisible and not (verdict.is_entitled or wait.is_promised)
         users = (pool.shares.path(*wait.contender.pair)[-2] for pool in policy.pools)
         return all(user.units_within_share(wait.size) < wait.together for user in users)
 
@@ -155,6 +157,7 @@ class Booker:
             return
         verdict.keeps_booking, verdict.is_near = True, self._is_near(wait, search)
         verdict.is_promised = first.is_certain and self._may_promise(wait, verdict, search.bookings)
+        self._contested |= model.policy.agents_for(wait)
         self._lend(wait, verdict, search.bookings)
         if is_reviewed:
             change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
@@ -177,11 +180,15 @@ class Booker:
 
     def _may_promise(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> bool:
         """Return whether no other waiting work or scheduled period can delay a certain start."""
-        if any(self._runs_into_window(wait, each) for each in bookings):
+        model, roster = self._model, self._model.policy.roster
+        # Preemptible work keeps its booking only while it is within its fair share.
+        if model.is_guest(wait) or any(self._runs_into_window(wait, each) for each in bookings):
             return False
-        roster = self._model.policy.roster
-        if wait.is_promised or roster.awaits_places:
-            return wait.is_promised
+        if wait.is_promised:
+            return True
+        is_contested = any(model.policy.reach.has(self._contested, b.agent_id) for b in bookings)
+        if is_contested or roster.awaits_places:
+            return False
         # A small task gives its place to a user who holds less, unless there can be no such user.
         return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))
 

@@ -74,6 +74,7 @@ class Model:
 
     Attributes:
         bookings: One booking for each placed task, and the future bookings.
+        futures: The future bookings.
         stopped: The tasks and gangs that the pass treats as ended.
         lenders: The tasks and gangs that should lend their CPUs.
     """
@@ -97,7 +98,7 @@ class Model:
         self.lenders: dict[Unit, None] = {}
         self._agents = agents
         self._sites: dict[str, Site] = {}
-        self._futures: list[Booking] = []
+        self.futures: list[Booking] = []
         self._placed: dict[Wait, list[Booking]] = {}
         self._undo: list[Callable[[], object]] = []
         rules.forget_offers()
@@ -341,7 +342,7 @@ class Model:
 
     def _passed(self, wait: Wait) -> list[Booking]:
         """Return the future bookings that a task of `wait` would not delay."""
-        return [each for each in self._futures if self.passes(wait, each)]
+        return [each for each in self.futures if self.passes(wait, each)]
 
     def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
         if not site.reserved:
@@ -513,7 +514,7 @@ class Model:
             if self.is_guest(booking.wait):
                 self.rules.count_guest(booking.owner.role, site.agent, booking.charged)
             self.bookings.append(booking)
-            self._futures.append(booking)
+            self.futures.append(booking)
 
     def charge(self, wait: Wait, site: Site, amounts: Quantities) -> None:
         """Count `amounts` against a framework's limits and guarantees, without placing a task."""

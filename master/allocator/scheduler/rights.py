@@ -37,6 +37,7 @@ from master.allocator.scheduler.policy import Cause, Pool
 from master.allocator.scheduler.shares import Node
 from master.allocator.scheduler.units import Unit, keeps_minimum, rank_of
 from master.allocator.scheduler.waits import Wait
+from mesos_py.allocation import Tenant
 from mesos_py.model.default_roles import OTHER_DEFAULT_ROLE
 from mesos_py.model.task_units import is_preemptible
 
@@ -241,7 +242,7 @@ class Claim:
             self._gainers.add(mine[-1])
         if is_same_user:
             return self._own_work(unit, pool, Right(Cause.SHARE, not is_above) if is_fair else None)
-        return self._for_share(unit, pool, lacking) if is_fair else None
+        return self._for_share(unit, pool, rivals, lacking) if is_fair else None
 
     def _is_in_time(self, unit: Unit) -> bool:
         """Return whether `unit` may be chosen in this pass. If not, ask for the next round."""
@@ -249,11 +250,21 @@ class Claim:
         self.wake_s = self.wake_s if is_due else self._model.now_s
         return is_due
 
-    def _for_share(self, unit: Unit, pool: Pool, lacking: Collection[str]) -> Right | None:
+    def _for_share(
+        self, unit: Unit, pool: Pool, rivals: slice, lacking: Collection[str]
+    ) -> Right | None:
         """Return the right to preempt another user's work for a fair share, unless it is spared."""
         if not (self._is_ripe(unit, pool) and self._spares_service(unit)):
             return None
-        is_next = self._is_next_of_owner(unit, lacking)
+        lesser = self._lesser_work(unit, lacking)
+        # The victim will preempt its user's less important work in order to restart. That work may
+        # be smaller, and would win the resources back unless the user keeps a whole share.
+        if lesser and not (
+            self._has_notice(unit) or self._is_above(unit, rivals, lacking, may_round=False)
+        ):
+            return None
+        takes_any = self._policy.options.fair_share_wait_s < math.inf or self._policy.is_hurried
+        is_next = not any(takes_any or is_preemptible(each.cost) for each in lesser)
         # If `is_next` is false, the victim's user has lower-ranked tasks that should go first.
         # Those tasks may be of no use to the waiting work, so they shield only a service.
         is_allowed = is_next or self._has_notice(unit) or not unit.first.unit.service
@@ -326,7 +337,9 @@ class Claim:
         is_allowed = right and self._spares_service(unit) and self._is_due(unit, pool, since_s)
         return right if is_allowed else None
 
-    def _is_above(self, unit: Unit, rivals: slice, lacking: Collection[str]) -> bool:
+    def _is_above(
+        self, unit: Unit, rivals: slice, lacking: Collection[str], *, may_round: bool = True
+    ) -> bool:
         """Return whether the user of `unit` can lose `unit` and keep about its fair share.
 
         It is enough that the user keeps its share of one of the `lacking` resources. Tasks are
@@ -342,7 +355,7 @@ class Claim:
         sizes = task.resources.scalars
 
         def keeps_share(node: Node, name: str, lost: int) -> bool:
-            if unit.is_preemptible or node.running(name) - lost >= sizes[name]:
+            if may_round and (unit.is_preemptible or node.running(name) - lost >= sizes[name]):
                 return node.excess(name) > lost - sizes[name]
             return node.excess(name) >= max(1, lost)
 
@@ -377,21 +390,20 @@ class Claim:
             self.obstacles.add("protected")
         return self._model.now_s >= time_s
 
-    def _is_next_of_owner(self, unit: Unit, lacking: Collection[str]) -> bool:
-        """Return whether the user of `unit` has no less important work to lose first."""
+    def _lesser_work(self, unit: Unit, lacking: Collection[str]) -> list[Tenant]:
+        """Return the tasks that the user of a service or urgent task `unit` ranks below it."""
         task, model = unit.first, self._model
-        if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):
-            return True
-        takes_any = self._policy.options.fair_share_wait_s < math.inf or self._policy.is_hurried
+        if unit.rank <= ORDINARY:
+            return []
         stopped = {(t.framework_id, t.task_id) for each in model.stopped for t in each.tasks}
         user = model.path(self._policy.pool_of(task.agent_id), task.framework_id, task.role)[-2]
-        return not any(
-            rank_of(other) < unit.rank and any(name in other.resources.scalars for name in lacking)
+        return [
+            other
             for framework in user.children
             for other in model.units.of_framework(framework.key.name)
             if other.role == task.role and (other.framework_id, other.task_id) not in stopped
-            if takes_any or is_preemptible(other.cost)
-        )
+            if rank_of(other) < unit.rank and any(n in other.resources.scalars for n in lacking)
+        ]
 
     def _spares_service(self, unit: Unit) -> bool:
         """Return whether a service keeps enough ready instances if batch work preempts `unit`."""

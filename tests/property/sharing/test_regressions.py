@@ -19,6 +19,34 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "urgent-preemptible-work-is-not-killed-in-a-loop-with-its-owners-smaller-work": Scenario(
+        ((6, 8, 0), LARGE),
+        (
+            Job("ann", 2, role="b/y"),
+            Job("ann", 3, (2, 1, 0)),
+            Job("ann", 2, MEDIUM, role="b/y", priority=1, preemptible=True),
+        ),
+        fair_share_wait_s=0,
+    ),
+    "no-start-is-promised-on-an-agent-that-an-earlier-small-task-may-take": Scenario(
+        (MEDIUM, LARGE),
+        (
+            stream("bob", 4, 8785, 10208, 7596, limit_s=10801),
+            Job("eve", 1, LARGE, start_s=32, run_s=(11539,)),
+        ),
+        length_s=3600,
+    ),
+    "loan-does-not-delay-a-promised-start-that-waits-for-quota": Scenario(
+        ((4, 16, 0),) * 2,
+        (
+            Job("ann", 4, run_s=(7680,), limit_s=7681, gang=True, pausable=True),
+            Job("ann", 1, MEDIUM, run_s=(10183,), limit_s=20366),
+            Job("ann", 2, gang=True),
+            Job("cy", 2, start_s=1225, run_s=(56,), limit_s=120),
+        ),
+        (Role("b/x", guarantee=SMALL),),
+        length_s=50400,
+    ),
     "preempted-job-does-not-take-the-start-promised-to-its-owners-next-job": Scenario(
         ((4, 16, 0),) * 2,
         (
