@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Sequence
+from functools import cached_property
 from typing import Final, NamedTuple, Protocol
 
 from master.allocator.needs import ORDINARY
@@ -256,6 +257,8 @@ class Claim:
         """Return the right to preempt another user's work for a fair share, unless it is spared."""
         if not (self._is_ripe(unit, pool) and self._spares_service(unit)):
             return None
+        if self._is_behind_own_work and not self._has_notice(unit):
+            return None
         lesser = self._lesser_work(unit, lacking)
         # The victim will preempt its user's less important work in order to restart. That work may
         # be smaller, and would win the resources back unless the user keeps a whole share.
@@ -389,6 +392,18 @@ class Claim:
             self.wake_s = min(self.wake_s, time_s)
             self.obstacles.add("protected")
         return self._model.now_s >= time_s
+
+    @cached_property
+    def _is_behind_own_work(self) -> bool:
+        """Whether waiting work of the same user would preempt the claimant once it had started."""
+        wait, policy = self._wait, self._policy
+        return any(
+            other.need.priority > wait.need.priority
+            and other.contender.owner == wait.contender.owner
+            and self._model.placed_count(other) < other.count
+            and policy.agents_for(other) & policy.agents_for(wait)
+            for other in policy.waits
+        )
 
     def _lesser_work(self, unit: Unit, lacking: Collection[str]) -> list[Tenant]:
         """Return the tasks that the user of a service or urgent task `unit` ranks below it."""

@@ -351,6 +351,7 @@ class Scheduler:
                 self.due += (b for b in offerable if b.kept and (b.is_firm or wait.has_grown))
             wait.has_grown = False
             self._check_use(wait, [] if freeing else offerable, done.model.policy, now_s)
+        _date_overtaken_places(done.verdicts)
 
     def _check_use(
         self, wait: Wait, ready: Iterable[Booking], policy: Policy, now_s: float
@@ -382,6 +383,16 @@ def _remember_place(wait: Wait, verdict: Verdict, now_s: float, *, is_placed: bo
         wait.is_near, wait.is_promised = verdict.is_near, verdict.is_promised
     elif not is_placed:
         wait.give_up_place()
+
+
+def _date_overtaken_places(verdicts: Mapping[Wait, Verdict]) -> None:
+    """Keep each small task that has given way in this pass behind the work that it gave way to."""
+    latest_s = -math.inf
+    booked = (wait for wait, verdict in verdicts.items() if verdict.keeps_booking)
+    for wait in sorted(booked, key=lambda each: verdicts[each].turn):
+        if wait.is_small and not wait.is_promised and wait.booked_s < latest_s:
+            wait.booked_s = latest_s + _TURN_S
+        latest_s = max(latest_s, wait.booked_s)
 
 
 def _gpu_agents(model: Model, wait: Wait, placed: Iterable[Booking]) -> set[str]:

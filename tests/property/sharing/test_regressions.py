@@ -19,6 +19,25 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "small-task-that-gave-way-does-not-take-the-promised-agent": Scenario(
+        (MEDIUM, LARGE),
+        (
+            stream("ann", 3, 8741, limit_s=10801),
+            stream("bob", 1, 9673, start_s=34),
+            Job("eve", 1, LARGE, start_s=10798, run_s=(5226,)),
+        ),
+        length_s=3600,
+    ),
+    "work-does-not-preempt-for-room-that-its-owners-urgent-work-would-take": Scenario(
+        ((6, 8, 0), LARGE),
+        (
+            Job("ann", 1, role="b/y"),
+            Job("ann", 1, MEDIUM, role="b/x"),
+            Job("ann", 3, (2, 1, 0), start_s=10170),
+            Job("ann", 2, MEDIUM, role="b/y", priority=1, preemptible=True),
+        ),
+        fair_share_wait_s=0,
+    ),
     "urgent-preemptible-work-is-not-killed-in-a-loop-with-its-owners-smaller-work": Scenario(
         ((6, 8, 0), LARGE),
         (
