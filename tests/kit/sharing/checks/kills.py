@@ -96,7 +96,8 @@ class KillsAreJustified(Check):
     def _holds_more(self, victim, claimant, gone):
         """Compare the two roles or users at which the owners' paths in the share tree part.
 
-        What a subrole's unused guarantee keeps free uses up its parent's share too.
+        What a subrole's unused guarantee keeps free uses up its parent's share too. Under a plan,
+        a consumer's share comes on top of what it owns.
         """
         state = self.state
         node = branch(victim.owner, claimant.owner)[0]
@@ -106,7 +107,9 @@ class KillsAreJustified(Check):
             if node in branch(role[:-1])
         )
         theirs = state.weighted_usage(node, kept)
-        mine = state.weighted_usage(branch(claimant.owner, victim.owner)[0], without=gone)
+        rival = branch(claimant.owner, victim.owner)[0]
+        owned = state.guarantees.get(rival, NOTHING) if state.scenario.plan else NOTHING
+        mine = state.weighted_usage(rival, sizes.times(owned, -1), gone)
         return any(theirs[k] > mine[k] for k in KINDS if victim.size[k])
 
     def on_kill(self, task):
