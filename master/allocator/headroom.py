@@ -9,7 +9,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from master.allocator.admission import Admission
-from master.allocator.allowance import allowance
 from master.allocator.backlog import Backlog
 from master.allocator.free_totals import SHARED, UNCOUNTED, FreeTotals, reserved_scalars
 from master.allocator.holds import Holds
@@ -477,10 +476,6 @@ class Headroom:
         return bool(self.split_by_duration(agent, rest, stage, rest))
 
     # --- What `allowance` reads ------------------------------------------------------------------
-
-    def refusal(self, contender: Contender, agent: AgentRow, amounts: Quantities) -> Reason | None:
-        """Ask `allowance` why long tasks could not take the unreserved `amounts`, even if free."""
-        return allowance(self, Work(contender, "pass", wanted=amounts), agent).reason
 
     def in_the_way(self, work: Work, agent: AgentRow) -> list[Window]:
         """Return the advance reservations and maintenance that the work would run into.

@@ -228,7 +228,7 @@ class PlanHeadroom(Headroom):
     def ahead_under_plan(self, work: Work, agent: AgentRow, free: Resources) -> Reason | None:
         # A deficit that is tolerated for the claim must not count in favour of its rivals.
         with self.relaxed((), {}):
-            return turns.ahead_of(self, work, agent, free)
+            return turns.ahead_of(self, self.state, self.has_room, work, agent, free)
 
     def can_use(self, contender: Contender, offered: Resources) -> bool:
         return self.state.demand.can_use(contender, offered)
@@ -357,7 +357,7 @@ class PlanHeadroom(Headroom):
         return (
             not exceeds(size.scalars, vacant)
             and blocked_until(contender.refusals.get(agent_id, ()), size, self.now_s) is None
-            and not self.refusal(contender, agent, size.scalars)
+            and turns.may_take(self, contender, agent, size.scalars)
         )
 
 

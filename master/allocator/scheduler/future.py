@@ -182,7 +182,7 @@ class Booker:
         """Return whether no other waiting work or scheduled period can delay a certain start."""
         model, roster = self._model, self._model.policy.roster
         # Preemptible work keeps its booking only while it is within its fair share.
-        if model.is_guest(wait) or any(self._runs_into_window(wait, each) for each in bookings):
+        if model.is_guest(wait) or any(self._windows_change(wait, each) for each in bookings):
             return False
         if wait.is_promised:
             return True
@@ -192,16 +192,19 @@ class Booker:
         # A small task gives its place to a user who holds less, unless there can be no such user.
         return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))
 
-    def _runs_into_window(self, wait: Wait, booking: Booking) -> bool:
-        """Return whether the booked start meets a reservation or maintenance that one now misses.
+    def _windows_change(self, wait: Wait, booking: Booking) -> bool:
+        """Return whether reservations or maintenance change the rules before the booked start.
 
-        The search allows only for what is in the way of a task that starts now.
+        The search applies the rules for a task that starts now. A later task may run into a period
+        that this one misses, or may have lost its own role's exemption from other guarantees.
         """
         model, start_s = self._model, booking.start_s
         site, ends_s = model.site(booking.agent_id), start_s + (wait.need.max_task_s or math.inf)
         role, guest = wait.contender.role, model.is_guest(wait)
         met = windows.in_the_way(site.agent, role, ends_s, start_s, is_guest=guest)
-        return not set(met) <= set(model.in_the_way(wait, site))
+        own = (w for w in site.agent.windows if windows.is_for(w, role))
+        loses_own = model.rules.has_rules and any(model.now_s < w.end_s <= start_s for w in own)
+        return loses_own or not set(met) <= set(model.in_the_way(wait, site))
 
     def _lend(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> None:
         """Open the bookings to preemptible tasks, once those can be told from earlier tasks.

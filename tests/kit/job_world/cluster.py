@@ -1,6 +1,7 @@
 """A master and its agents in virtual time, with an operator's actions."""
 
 import functools
+import math
 import random
 
 from master.core import service_addresses
@@ -31,8 +32,15 @@ class Cluster(VirtualMaster):
     forwarding = ""
 
     def __init__(
-        self, seed=0, allocator="drf", latency_s=0.002, start_wall_s=START_WALL_S, **options
+        self,
+        seed=0,
+        allocator="drf",
+        latency_s=0.002,
+        start_wall_s=START_WALL_S,
+        fair_share_wait_s=math.inf,
+        **options,
     ):
+        allocation = AllocatorOptions(seed=seed, fair_share_wait_s=fair_share_wait_s)
         self.random, self.latency_s = random.Random(seed), latency_s
         self.hosts, self.processes = {}, {}
         self.missing_uris = set()
@@ -40,7 +48,7 @@ class Cluster(VirtualMaster):
         super().__init__(
             EventLoop(),
             Options(durable=True, agent_ping_s=NEVER_S, agent_timeout_s=AGENT_TIMEOUT_S, **options),
-            lambda: allocator_factory(allocator)(AllocatorOptions(seed=seed)),
+            lambda: allocator_factory(allocator)(allocation),
             start_wall_s,
         )
 

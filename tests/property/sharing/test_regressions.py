@@ -19,6 +19,17 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "no-start-is-promised-on-the-strength-of-a-reservation-that-ends-before": Scenario(
+        ((4, 16, 0),) * 3,
+        (
+            Job("ann", 6),
+            Job("cy", 2),
+            Job("eve", 3, MEDIUM, role="lab/x", start_s=12285, run_s=(3140,), limit_s=3141),
+        ),
+        (Role("b/x", guarantee=(3, 6, 0)),),
+        length_s=72000,
+        windows=(Window((0,), 13185, 15644, "lab"),),
+    ),
     "small-task-that-gave-way-does-not-take-the-promised-agent": Scenario(
         (MEDIUM, LARGE),
         (

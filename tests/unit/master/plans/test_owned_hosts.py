@@ -175,14 +175,18 @@ def test_owner_reclaims_its_host_before_the_quantity_that_it_owns():
 
 
 def test_demand_beyond_the_owned_hosts_gets_its_share_of_the_other_agents():
-    cluster = planned([4, 8], {"web": f"{OWNER}, share_ratio = 3", "batch": "borrow = true"})
+    cluster = planned(
+        [4, 8], {"web": f"{OWNER}, share_ratio = 3", "batch": "borrow = true"}, flags=EAGER
+    )
     batch = started(cluster, "batch", 20)
     web = started(cluster, "web", 20, wait_s=2 * RECLAIM_S)
     assert (web.hosts(), batch.hosts()) == ({"node1": 4, "node2": 6}, {"node2": 2})
 
 
 def test_task_that_fits_on_no_owned_host_competes_for_the_other_agents():
-    cluster = planned([4, 4, 8], LENDING | {"web": 'owned_hosts = ["node[1-2]"], lend = true'})
+    cluster = planned(
+        [4, 4, 8], LENDING | {"web": 'owned_hosts = ["node[1-2]"], lend = true'}, flags=EAGER
+    )
     started(cluster, "web", 2, size=3)
     started(cluster, "batch", 20)
     assert started(cluster, "web", 1, size=2, wait_s=RECLAIM_S).hosts() == {"node3": 1}

@@ -42,7 +42,7 @@ def test_plan_with_order_reclaim_first_skips_the_reclaim_delay():
 
 @pytest.mark.parametrize(("order", "kept"), [("default", 4), ("no-share-reclaim", 8)])
 def test_slots_above_fair_share_are_reclaimed_unless_the_plan_sets_no_share_reclaim(order, kept):
-    cluster, first = filled({"a": "", "b": ""}, f'order = "{order}"')
+    cluster, first = filled({"a": "", "b": ""}, f'order = "{order}"', flags=EAGER)
     second = Load(cluster, "a", 8, stated=True)
     cluster.run_for(300)
     assert (len(first.running), len(second.running)) == (kept, 8 - kept)
@@ -138,7 +138,9 @@ def test_min_run_time_protects_tasks_from_fair_share_reclaim_but_not_owner_recla
 
 @pytest.mark.parametrize(("deadband", "kills"), [(0.1, 0), (0, 2)])
 def test_fair_share_deficit_within_the_plans_deadband_kills_no_tasks(deadband, kills):
-    cluster, first = filled({"a": "", "b": "limit = 32"}, f"deadband = {deadband}", sizes=[60])
+    cluster, first = filled(
+        {"a": "", "b": "limit = 32"}, f"deadband = {deadband}", sizes=[60], flags=EAGER
+    )
     Load(cluster, "a", 60, stated=True)
     cluster.run_for(1)
     cluster.apply(plan_text({"a": "", "b": ""}, f"deadband = {deadband}", GROUP))

@@ -111,7 +111,7 @@ YOUNG_GANG = HEADER + "0,old,ann,gang,4,200,\n5,a,ann,gang,4,200,\n20,b,bo,gang,
 
 
 def test_preempted_gang_counts_as_one_kill_and_restarts_from_the_beginning(replay):
-    [scenario] = replay(YOUNG_GANG, *ONE_AGENT)["scenarios"]
+    _, scenario = replay(YOUNG_GANG, *ONE_AGENT, "--master-flag", "fair-share-wait=0s")["scenarios"]
     ann, bo = scenario["users"].values()
     killed_s = 20 + bo["delay_mean_s"]
     assert (ann["kills"], bo["kills"]) == (1, 0)
@@ -120,9 +120,11 @@ def test_preempted_gang_counts_as_one_kill_and_restarts_from_the_beginning(repla
 
 
 def test_master_flags_are_compared_with_the_defaults(replay):
-    default, off = replay(YOUNG_GANG, *ONE_AGENT, "--master-flag", "revocation=off")["scenarios"]
-    assert (default["kills"], off["kills"], off["name"]) == (1, 0, "drf, 1 agent, flags")
-    assert off["users"]["bo"]["delay_mean_s"] == about(180)
+    default, eager = replay(YOUNG_GANG, *ONE_AGENT, "--master-flag", "fair-share-wait=0s")[
+        "scenarios"
+    ]
+    assert (default["kills"], eager["kills"], eager["name"]) == (0, 1, "drf, 1 agent, flags")
+    assert default["users"]["bo"]["delay_mean_s"] == about(180)
 
 
 @pytest.mark.parametrize("small_user", ["wide", "other"])

@@ -134,7 +134,7 @@ def test_array_under_a_role_limit_starts_each_index_as_soon_as_another_ends():
 
 def test_job_in_a_full_cluster_gets_its_share_and_its_victims_do_not_fail():
     world = World(2)
-    world.apply(batch(command="run_s=100", role="a", instances=8))
+    world.apply(batch(command="run_s=100", role="a", instances=8, preemptible=True))
     world.run_for(5)
 
     world.apply(service(role="b", instances=2, cpus=2))
@@ -146,7 +146,7 @@ def test_job_in_a_full_cluster_gets_its_share_and_its_victims_do_not_fail():
 
 def test_revocation_frees_the_agent_that_a_pattern_requires():
     world = racks()
-    world.apply(batch(command="forever", role="a", instances=16))
+    world.apply(batch(command="forever", role="a", instances=16, preemptible=True))
     world.run_for(5)
 
     world.apply(service(role="b", require={"rack": "1."}))

@@ -16,7 +16,7 @@ def killed(world, name):
 
 
 def test_revocation_takes_batch_tasks_instead_of_the_younger_service():
-    world = World(1, 8, checked=False)
+    world = World(1, 8, checked=False, fair_share_wait_s=0.0)
     world.apply(array(instances=6))
     world.run_for(20)
     world.deploy(service(role="a", instances=2))
@@ -59,13 +59,13 @@ def test_system_job_keeps_its_place_from_another_role_in_an_update_and_a_crash()
     assert (world.commands("logs"), killed(world, "work-b")) == (["v2", "v2"], [])
 
 
-def test_system_job_takes_its_place_back_from_a_task_that_slipped_in():
+def test_system_job_takes_its_place_back_from_a_preemptible_task_that_slipped_in():
     world = World(2, checked=False)
     # The older framework commits first.
     world.apply(batch(role="b"))
     world.finish_run()
     world.deploy(system(role="a", require={"hostname": "h.*"}))
-    world.apply(array("b"))
+    world.apply(array("b", preemptible=True))
     world.run_for(10)
 
     # The third backoff is too long to keep the place.
@@ -172,19 +172,18 @@ def test_update_without_room_or_batch_work_to_preempt_suggests_replacing_in_plac
     ("instances", "unavailable", "left"), [(1, 0, 1), (1, 1, 1), (4, 0, 4), (4, 1, 3), (4, 3, 2)]
 )
 def test_batch_work_takes_a_service_down_only_to_its_ready_minimum(instances, unavailable, left):
-    world = World(1, checked=False)
+    world = World(1, checked=False, fair_share_wait_s=0.0)
     update = {"unavailable": unavailable}
     world.deploy(service(role="a", instances=instances, cpus=4 / instances, update=update))
 
     world.apply(array("b"))
-    # Longer than --fair-share-wait, after which the age of a task no longer protects it.
-    world.run_for(13 * 3600)
+    world.run_for(600)
 
     assert (len(world.alive("web")), len(killed(world, "web"))) == (left, instances - left)
 
 
 def test_owner_loses_batch_work_on_another_agent_before_a_younger_service():
-    world = World(2, checked=False)
+    world = World(2, checked=False, fair_share_wait_s=0.0)
     world.apply(array(instances=4, spread=[]))
     world.run_for(20)
     world.deploy(service(role="a", instances=4, update={"unavailable": 4}))

@@ -38,6 +38,8 @@ def full_cluster(allocator):
     filler = SharedFramework(world, "filler", role="batch")
     declare(filler, 30)
     claims = [filler.claim(f"v{n}", agents[n // 8], TASK) for n in range(16)]
+    for claim in claims:
+        claim.task.revocation_cost = 0
     assert filler.commit(*claims).launched == 16
     world.advance(7)
     return world, agents, filler
