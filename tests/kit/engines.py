@@ -10,8 +10,8 @@ from tests.kit.waiting import until
 
 @contextlib.contextmanager
 def filled(cluster, cpus):
-    """Occupy `cpus` CPUs with long tasks of the role `other` until the block ends."""
-    run = ("run", "--role", "other", "-n", str(cpus), "sleep 900")
+    """Occupy `cpus` CPUs with preemptible tasks of the role `other` until the block ends."""
+    run = ("run", "--role", "other", "--preemptible", "-n", str(cpus), "sleep 900")
     with (cluster.directory / "filler.log").open("wb") as log:
         process = subprocess.Popen(
             [*END_WITH_THE_TESTS, *MESOS_PY, *run],

@@ -44,9 +44,11 @@ def rival(cluster: Cluster, name: str) -> Framework:
 
 
 def fill(framework: Framework, count: int = 4) -> list[str]:
-    """Fill the agent with tasks that never exit."""
+    """Fill the agent with preemptible tasks that never exit."""
     offer = framework.offer(has="cpus:4")
-    tasks = [framework.task("sleep 3600", offer, cpus=1, mem=64) for _ in range(count)]
+    tasks = [
+        framework.task("sleep 3600", offer, cpus=1, mem=64, revocation_cost=0) for _ in range(count)
+    ]
     framework.driver.launch_tasks(offer, tasks, filters=3600)
     for task in tasks:
         framework.status(task.task_id.value, TASK_RUNNING)
@@ -135,7 +137,9 @@ def test_preempted_custom_executor_task_reports_the_preemption_reason(cluster):
         command = [sys.executable, echo_executor.__file__]
         executor = custom_executor("echo", command, cpus=0.5, env=transports.of_executors())
         tasks = [
-            executor_task(name, name, offer, executor, data=b"run", cpus=1.75, mem=100)
+            executor_task(
+                name, name, offer, executor, data=b"run", cpus=1.75, mem=100, revocation_cost=0
+            )
             for name in ("t1", "t2")
         ]
         greedy.driver.launch_tasks(offer, tasks, filters=3600)

@@ -178,7 +178,7 @@ def see_queue(day):
         r"Free: 0 GPUs",
         r"@bob +train +1 +2 GPUs.* h \d+ min +running",
         r"@cleo +sweep +3 +3 GPUs.* min.* running",
-        r"@cleo +urgent .* 8 h +starts in at most .*\n.*@cleo +sweep +2 ",
+        r"@cleo +urgent .* 8 h +starts in about .*\n.*@cleo +sweep +2 ",
     )
     day.until_shown("ann", "mesos-py queue", "".join(f"(?=(?s:.*){row})" for row in rows))
 
