@@ -62,7 +62,9 @@ def test_second_command_waits_behind_the_first_and_prints_its_expected_start(clu
         started(cluster, f"{command} -n 2 --timeout {LIMIT_S}s true") as second,
     ):
         line = second.stderr.readline()
-        assert re.search(r"waiting.*share.*--priority.*is expected to start in 2\d min", line), line
+        # A single small task would give way to a user who holds less, so it gets no promise.
+        start = "is expected to start in" if command == "run" else "starts in at most"
+        assert re.search(rf"waiting.*share.*--priority.*{start} 2\d min", line), line
         assert running(cluster) == first
 
 
