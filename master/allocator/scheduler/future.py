@@ -211,9 +211,12 @@ class Booker:
 
         Only the start time shows that a task has overtaken the booked work. So lending begins after
         the preemptible tasks that were ahead in the queue have launched.
+
+        A small task takes nothing back, because it gives way to others anyway. Nor does preemptible
+        work, which a user who holds less would preempt in return.
         """
         model, is_lent = self._model, True
-        if verdict.is_promised or not verdict.is_small:
+        if not model.is_guest(wait) and (verdict.is_promised or not verdict.is_small):
             is_behind = any(
                 model.is_guest(b.wait) and b.state is not State.FUTURE for b in model.bookings
             )

@@ -342,6 +342,9 @@ class Scheduler:
             wait.gpu_agents = _gpu_agents(done.model, wait, placed) if wait.paid else ()
             is_owed = verdict.is_entitled or (freeing and wait.entitled_s < math.inf)
             wait.entitled_s = min(wait.entitled_s, now_s) if is_owed else math.inf
+            if wait.keeps_booking and verdict.is_small and not wait.is_small:
+                # This pass served the task first, but the next one may let other work overtake it.
+                self.wake_s = min(self.wake_s, now_s + _MIN_INTERVAL_S)
             _remember_place(wait, verdict, now_s, is_placed=bool(placed))
             victims = (each.unit.first.agent_id for each in verdict.victims)
             wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))

@@ -19,6 +19,22 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "gang-that-arrives-behind-a-lone-users-sweep-gets-the-start-that-the-queue-shows": Scenario(
+        (MEDIUM, LARGE),
+        (
+            stream("ann", 4, 9886, limit_s=10801),
+            Job("eve", 3, MEDIUM, start_s=10798, run_s=(6544,), gang=True),
+        ),
+        length_s=3600,
+    ),
+    "preemptible-work-does-not-take-its-booking-back-from-a-user-who-holds-less": Scenario(
+        ((8, 16, 0),) * 3,
+        (
+            Job("ann", 3, (5, 10, 0), preemptible=True),
+            Job("bob", 1, (5, 10, 0), start_s=48, preemptible=True),
+            Job("cy", 1, LARGE),
+        ),
+    ),
     "no-start-is-promised-on-the-strength-of-a-reservation-that-ends-before": Scenario(
         ((4, 16, 0),) * 3,
         (
