@@ -207,7 +207,7 @@ MUTATIONS: Final = (
     Mutation(
         "services are lost before batch work",
         "scheduler/rights.py",
-        "if unit.rank <= ORDINARY or (unit.is_preemptible and not task.unit.service):",
+        "if unit.rank <= ORDINARY:",
         "if True:",
         _example("fair_share_spares_a_service_while_its_owner_runs_batch_work"),
     ),
@@ -340,8 +340,8 @@ MUTATIONS: Final = (
     Mutation(
         "a start is promised into a window",
         "scheduler/future.py",
-        "if any(self._runs_into_window(wait, each) for each in bookings):",
-        "if False:",
+        "any(self._windows_change(wait, each) for each in bookings)",
+        "False",
         _unit(
             "long_waits",
             "no_start_is_promised_for_a_time_at_which_the_task_would_run_into_maintenance",
