@@ -243,6 +243,9 @@ class Claim:
             self._gainers.add(mine[-1])
         if is_same_user:
             return self._own_work(unit, pool, Right(Cause.SHARE, not is_above) if is_fair else None)
+        if not (unit.is_preemptible or policy.options.fair_share_wait_s < math.inf or is_fair):
+            # Name the reason that would apply whatever the shares were.
+            self.obstacles.add("not-preemptible")
         return self._for_share(unit, pool, rivals, lacking) if is_fair else None
 
     def _is_in_time(self, unit: Unit) -> bool:
