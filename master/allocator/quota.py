@@ -192,13 +192,16 @@ class Quota:
         add(self._preemptible.setdefault(role, {}), amounts)
         self._caps.clear()
 
-    def _available(self, name: str) -> int:
+    def _available(self, name: str, taker: tuple[_Node, ...] = ()) -> int:
         """Return the free amount of a resource, plus what a guarantee can take back at no loss."""
         found = self._free.get(name, 0)
-        # A role within its own guarantee loses nothing, even if its tasks are preemptible.
+        # A role within its own guarantee loses nothing, even if its tasks are preemptible. But
+        # if it is the `taker`, its new tasks push the preemptible ones beyond the guarantee.
         above: dict[_Node, int] = {}
         for role, amounts in self._preemptible.items():
-            nodes = [node for node in self.chain(role) if name in node.guarantee]
+            nodes = [
+                node for node in self.chain(role) if name in node.guarantee and node not in taker
+            ]
             for node in nodes:
                 # What its subroles' guarantees keep is not the role's to use.
                 taken = node.held.get(name, 0) + node.below.get(name, 0)
@@ -339,7 +342,7 @@ class Quota:
             before, after = self._headroom_before_after(chain, name, caps)
             if own or name not in self._guaranteed:
                 continue
-            surplus = self._available(name) - self._needed.get(name, 0)
+            surplus = self._available(name, chain) - self._needed.get(name, 0)
             maximum = before - after + max(surplus + self._tolerated.get(name, 0), 0)
             if name not in caps or maximum < caps[name].maximum:
                 caps[name] = Cap(maximum, "quota")

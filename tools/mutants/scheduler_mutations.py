@@ -401,6 +401,8 @@ MUTATIONS: Final = (
         "scheduler/rights.py",
         "self._has_come(self._entitled_s + wait_s)",
         "True",
-        _example("fair_share_wait_preempts_only_a_task_that_outlasts_it"),
+        _unit(
+            "reasons", "reason_gives_the_remaining_wait_if_preemption_will_overcome_fragmentation"
+        ),
     ),
 )

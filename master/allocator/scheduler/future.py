@@ -38,6 +38,7 @@ from master.allocator.scheduler import topology, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.reach import Mask
+from master.allocator.scheduler.rights import own_work_ahead
 from master.allocator.scheduler.starts import StartSearch, gpu_parts, releases_on
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
@@ -106,11 +107,13 @@ class Booker:
             self._book_on(mask, wait, verdict)
 
     def _is_exposed(self, wait: Wait, verdict: Verdict) -> bool:
-        """Return whether another user's fair share would preempt the work once it had started.
+        """Return whether the work would be preempted as soon as it had started.
 
         Such work does not book. It would idle resources, start and be preempted, over and over.
         """
         policy = self._model.policy
+        if policy.has_guests and any(map(self._model.is_guest, own_work_ahead(self._model, wait))):
+            return True
         if not self._model.is_guest(wait):
             has_wait = policy.options.fair_share_wait_s < math.inf
             is_divisible = has_wait and covers(self._held_by_user(wait), wait.size)
@@ -215,7 +218,7 @@ class Booker:
             )
             verdict.lends_s = min(wait.lends_s, math.inf if is_behind else model.now_s)
             is_lent = model.now_s >= verdict.lends_s + _LEND_DELAY_S
-            if not is_lent and any(map(model.is_guest, model.policy.waits)):
+            if not is_lent and model.policy.has_guests:
                 self.wake_s = min(self.wake_s, verdict.lends_s + _LEND_DELAY_S)
         for booking in bookings:
             booking.is_lent = is_lent

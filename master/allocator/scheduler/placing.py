@@ -34,7 +34,7 @@ class Placer:
         self._model = model
         self._vacancies = vacancies
         # The agents on which a future booking is collecting resources.
-        holders = (each for each in model.policy.waits if each.keeps_booking and not each.is_small)
+        holders = (each for each in model.policy.waits if each.keeps_place)
         self.booked = {agent_id for wait in holders for agent_id in wait.agents}
         # Where the search resumes for each `Wait`: the current agent, and the agents not yet tried.
         self._cursors: dict[Wait, tuple[Site | None, Iterator[Site]]] = {}

@@ -275,6 +275,11 @@ class Policy:
     def _least_shares(self) -> ShareTree:
         return least_shares(self.options, self.roster, self.view, self.reach)
 
+    @cached_property
+    def has_guests(self) -> bool:
+        """Whether any waiting work may use idle resources that are kept for others."""
+        return any(is_guest(wait.need, self.options) for wait in self.waits)
+
     def why_never(self, wait: Wait) -> str:
         """Explain why work can never start, although it fits the agents and its role's limits."""
         return "the guarantees of other roles leave too little for it (quota)"

@@ -86,7 +86,7 @@ def places_of(done: Pass) -> list[Place]:
     """List the work that nothing may overtake. Call this once each `Wait` has been updated."""
     places = []
     for wait, verdict in done.verdicts.items():
-        if verdict.keeps_booking and (wait.is_promised or not wait.is_small):
+        if verdict.keeps_booking and wait.keeps_place:
             agent_ids = tuple(sorted(wait.agents))
             owner = *wait.contender.pair, wait.need.name
             places.append(Place(*owner, wait.booked_s, wait.is_promised, agent_ids, wait.lends_s))

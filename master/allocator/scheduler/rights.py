@@ -20,7 +20,7 @@ into preemption at any age with `--fair-share-wait`.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple, Protocol
 
@@ -94,6 +94,19 @@ def yields_to_booking(model: Model, wait: Wait, unit: Unit) -> bool:
         return False
     rivals = theirs[rivals_of(mine, theirs)]
     return not any(node.is_within_guarantee(task.resources.scalars) for node in rivals)
+
+
+def own_work_ahead(model: Model, wait: Wait) -> Iterator[Wait]:
+    """Yield the same user's waiting work that would preempt `wait` once that had started."""
+    policy = model.policy
+    for other in policy.waits:
+        if (
+            other.need.priority > wait.need.priority
+            and other.contender.owner == wait.contender.owner
+            and model.placed_count(other) < other.count
+            and policy.agents_for(other) & policy.agents_for(wait)
+        ):
+            yield other
 
 
 def _exceeds_share(nodes: Sequence[Node], names: Collection[str]) -> bool:
@@ -204,7 +217,7 @@ class Claim:
             is_due = not wait.serves(task) and self._is_due(unit, pool, wait.since_s)
             return Right(Cause.IDLE) if is_due else None
         is_first = self._model.placed_count(wait) < wait.together
-        if is_first and yields_to_booking(self._model, wait, unit):
+        if is_first and yields_to_booking(self._model, wait, unit) and not self._is_behind_own_work:
             return Right(Cause.BOOKING) if self._is_in_time(unit) else None
         mine = pool.shares.path(*wait.contender.pair)
         theirs = self._model.path(pool, task.framework_id, task.role)
@@ -398,15 +411,7 @@ class Claim:
 
     @cached_property
     def _is_behind_own_work(self) -> bool:
-        """Whether waiting work of the same user would preempt the claimant once it had started."""
-        wait, policy = self._wait, self._policy
-        return any(
-            other.need.priority > wait.need.priority
-            and other.contender.owner == wait.contender.owner
-            and self._model.placed_count(other) < other.count
-            and policy.agents_for(other) & policy.agents_for(wait)
-            for other in policy.waits
-        )
+        return any(own_work_ahead(self._model, self._wait))
 
     def _lesser_work(self, unit: Unit, lacking: Collection[str]) -> list[Tenant]:
         """Return the tasks that the user of a service or urgent task `unit` ranks below it."""

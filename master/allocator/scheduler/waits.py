@@ -127,6 +127,11 @@ class Wait:
         return self.booked_s < math.inf
 
     @property
+    def keeps_place(self) -> bool:
+        """Whether the tasks have booked a later start, and give way to no other user."""
+        return self.keeps_booking and (self.is_promised or not self.is_small)
+
+    @property
     def rank(self) -> Rank:
         return self.need.priority, self.need.service
 

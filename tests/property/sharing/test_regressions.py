@@ -19,6 +19,34 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "work-does-not-take-a-booking-back-for-its-owners-preemptible-work-to-take": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("bob", 3, MEDIUM, preemptible=True),
+            Job("cy", 1, LARGE, role="b", preemptible=True),
+            Job("cy", 2, MEDIUM, role="b", gang=True, priority=-1),
+        ),
+        (Role("a", weight=3),),
+    ),
+    "guests-within-the-booked-roles-own-guarantee-are-not-killed-in-a-loop": Scenario(
+        (LARGE, MEDIUM, LARGE),
+        (
+            Job("ann", 5, role="b/x", run_s=(1159,)),
+            Job("dee", 3, LARGE, run_s=(730,)),
+            Job("ann", 3, preemptible=True, hosts=(1, 2)),
+        ),
+        (Role("a", guarantee=LARGE), Role("b/x", guarantee=LARGE)),
+    ),
+    "work-that-has-preempted-does-not-move-to-a-small-tasks-promised-agent": Scenario(
+        (LARGE, MEDIUM, LARGE),
+        (
+            Job("ann", 3, role="b/y", priority=-1),
+            Job("ann", 1),
+            Job("dee", 4, MEDIUM, start_s=5942, run_s=(5967, 3978), limit_s=5968),
+            Job("ann", 3, MEDIUM, role="b/y", start_s=11907),
+        ),
+        (Role("a", guarantee=(3, 6, 0)), Role("b", weight=2)),
+    ),
     "gang-that-arrives-behind-a-lone-users-sweep-gets-the-start-that-the-queue-shows": Scenario(
         (MEDIUM, LARGE),
         (

@@ -73,7 +73,9 @@ def _service_outcome(task: Task, rooms: Sequence[_Room], within_s: float) -> str
         return "moves"
     if any(each.take(task, preempts=True) for each in rooms):
         return "preempts preemptible work elsewhere to move"
-    return f"finds no room elsewhere, so it {stays or f'stops within {span(within_s)}'}"
+    if stays:
+        return f"finds no room elsewhere yet, so it {stays}"
+    return f"finds no room elsewhere, so it stops within {span(within_s)}"
 
 
 def _is_preemptible(task: Task) -> bool:

@@ -59,7 +59,8 @@ def test_drain_without_a_deadline_announces_no_stop():
     tasks = task("train", "a", 1), task("web", "a", 3, service=True), task("full", "b", 8)
     assert lines(*tasks, within_s=math.inf) == [
         "the drain waits, without a deadline, for 1 task: train (1 task)",
-        "the drain finds no room elsewhere, so it waits for --deadline or --force to stop 1 task: "
+        "the drain finds no room elsewhere yet, so it waits for --deadline or --force to stop "
+        "1 task: "
         "web (1 task)",
     ]
 
