@@ -159,8 +159,8 @@ MUTATIONS: Final = (
     Mutation(
         "preemptible work does not yield to a booking",
         "scheduler/rights.py",
-        "if is_first and yields_to_booking(self._model, wait, unit):",
-        "if False:",
+        "if is_first and yields_to_booking(self._model, wait, unit) and",
+        "if False and",
     ),
     Mutation(
         "any work takes what a guarantee keeps",

@@ -145,7 +145,9 @@ class Booker:
         if not search.bookings:
             return
         first = verdict.future = search.bookings[0]
-        is_small = _is_smallest(model, wait, (each.task.resources for each in search.releases))
+        is_small = _is_smallest(
+            model, wait, (each.task.resources for each in search.releases if each.task.framework_id)
+        )
         verdict.turn, verdict.is_small = self._searches, is_small and self.is_smallest_waiting(wait)
         if search.is_for_rule and is_small:
             # Only a limit or guarantee blocks the task, and no smaller task can overtake it. A

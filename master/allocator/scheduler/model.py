@@ -521,7 +521,9 @@ class Model:
         self._charge(wait.contender.pair, site, amounts, 1, guest=self.is_guest(wait))
 
     def _charge_task(self, task: Tenant, site: Site, sign: int) -> None:
-        pair, guest = (task.framework_id, task.role), is_preemptible(task.cost)
+        # The accounts do not count a task as preemptible once it has been killed.
+        is_killed = (task.framework_id, task.task_id) in self.units.killed_s
+        pair, guest = (task.framework_id, task.role), is_preemptible(task.cost) and not is_killed
         self._charge(pair, site, task.resources.scalars, sign, short=task.short, guest=guest)
 
     def _charge(

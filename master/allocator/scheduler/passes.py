@@ -303,7 +303,7 @@ class Pass:
         mark, first = model.mark(), len(model.bookings)
         # Prefer resources that have become free elsewhere, so that the victims can keep running.
         # Skip the agents that are booked for other work.
-        booked = self._placer.booked.difference(wait.agents)
+        booked = self._placer.booked.difference(wait.placed_on)
         pools = self._room.last_area(wait) or self._owned_pools(wait)
         placed = self._placer.place(wait, verdict, count, pools, booked)
         if placed < count:

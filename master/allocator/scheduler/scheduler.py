@@ -347,7 +347,10 @@ class Scheduler:
                 self.wake_s = min(self.wake_s, now_s + _MIN_INTERVAL_S)
             _remember_place(wait, verdict, now_s, is_placed=bool(placed))
             victims = (each.unit.first.agent_id for each in verdict.victims)
-            wait.agents = dict.fromkeys(chain((each.agent_id for each in bookings), victims))
+            # Tasks that have preempted go first, so they must not stray onto a later booking.
+            own = placed if wait.paid else bookings
+            wait.agents = dict.fromkeys(chain((each.agent_id for each in own), victims))
+            wait.placed_on = {each.agent_id for each in placed}
             # A new loan frees its CPUs right after this pass, and must keep its turn until then.
             offerable = [each for each in placed if each.is_offerable or each.is_borrowing]
             if is_offer_due or wait.ready_s == math.inf or wait.has_grown:

@@ -25,6 +25,7 @@ from master.allocator.scheduler.rights import yields_to_booking
 from master.allocator.scheduler.waits import Wait
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_units import is_preemptible
+from mesos_py.resources import Resources
 
 
 class Release(NamedTuple):
@@ -57,7 +58,7 @@ class StartSearch:
         self._returning = {(task.framework_id, task.task_id) for task in at_once}
         # By agent, `_rooms` has the resources available at the current point of the simulation.
         # `_freed` has the part of those resources that comes from exited tasks.
-        self._rooms = {site: dict(model.unbooked(wait, site, coming=True)) for site in sites}
+        self._rooms = {site: dict(model.unbooked(wait, site)) for site in sites}
         self._freed: dict[Site, dict[str, int]] = {site: {} for site in sites}
         for site in (each for each in sites if each.borrowed or each.agent.windows):
             # Lending tasks, advance reservations and maintenance get freed resources first, so
@@ -76,7 +77,8 @@ class StartSearch:
         fitting, next_try = dict(self._fitting_now), 0
         total = sum(fitting.values())
         for number, (at_s, _, task, site) in enumerate(releases, start=1):
-            model.expire(task, site)
+            if task.framework_id:
+                model.expire(task, site)
             add(self._freed[site], task.reusable.scalars)
             add(self._rooms[site], task.reusable.scalars)
             count = self._fitting(site, self._rooms[site])
@@ -167,6 +169,10 @@ def releases_on(model: Model, wait: Wait, sites: Sequence[Site]) -> Iterator[Rel
     now_s = model.now_s
     for site in sites:
         agent_id, stopped = site.agent.agent_id, site.stopped
+        if coming := {name: milli for name, milli in site.coming.items() if milli > 0}:
+            # Tasks that were stopped for earlier work free more than that work needs. They belong
+            # to no framework any more.
+            yield Release(now_s, False, Tenant("", "", "", Resources(coming), now_s), site)
         for task in (*model.units.tasks_on(agent_id), *_placed(model, site)):
             if task.short or (stopped and task in stopped):
                 continue

@@ -69,6 +69,7 @@ class Wait:
         lapsed_until_s: Until when this entry is ignored, because a ready booking went unused.
         away_s: Since when the framework has been disconnected or has suppressed its offers.
         agents: The agents of the last bookings. They are tried first, to keep bookings stable.
+        placed_on: The part of `agents` on which tasks were placed, as opposed to victims' agents.
         gpu_agents: The agents on which the `paid` tasks replace GPU tasks.
         total: The waiting tasks of all of the framework's needs with this name and task size.
         behind: The names of equivalent needs that are queued behind this one and not examined.
@@ -98,6 +99,7 @@ class Wait:
     lapsed_until_s: float = -math.inf
     away_s: float = math.inf
     agents: Collection[str] = ()
+    placed_on: Collection[str] = ()
     gpu_agents: Collection[str] = ()
     total: int = 0
     behind: Sequence[str] = ()

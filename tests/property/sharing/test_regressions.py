@@ -19,6 +19,14 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "work-that-awaits-an-ending-gang-does-not-move-to-that-gangs-booked-agent": Scenario(
+        ((6, 8, 0), MEDIUM, LARGE),
+        (
+            Job("ann", 5, run_s=(30098,), limit_s=30099, gang=True),
+            Job("dee", 1, MEDIUM, start_s=30096),
+            Job("bob", 2, (3, 6, 0), gang=True),
+        ),
+    ),
     "work-does-not-take-a-booking-back-for-its-owners-preemptible-work-to-take": Scenario(
         (LARGE, LARGE),
         (

@@ -294,16 +294,18 @@ def test_need_that_can_never_run_does_not_lower_the_shares_of_others():
 
 
 TASK = "cpus:1;mem:32"
+# Preemptible tasks would count as free for a guarantee, so these tests preempt ordinary ones.
+ORDINARY = {"cost": None, "fair_share_wait_s": 0.0}
 
 
-def two_subroles(agents, tasks, **options):
+def two_subroles(agents, tasks, cost=0.0, **options):
     """Build agents of these sizes, with that many tasks of x on each. Both x and y need 8."""
     h = RevocableHarness(**options)
     for name in "xy":
         h.framework(name, f"eng/{name}", needs=(need(TASK, 8, f"eng/{name}"),))
     for number, (cpus, count) in enumerate(zip(agents, tasks, strict=True)):
         h.agent(f"a{number}", f"cpus:{cpus};mem:4096")
-        h.fill("x", f"a{number}", TASK, count, "eng/x")
+        h.fill("x", f"a{number}", TASK, count, "eng/x", cost=cost)
     return h
 
 
@@ -322,7 +324,7 @@ def settle(h):
 
 
 def test_reduced_need_does_not_cancel_a_revocation_that_is_still_required():
-    h = two_subroles([8], [4], revocation_cap=1.0)
+    h = two_subroles([8], [4], revocation_cap=1.0, **ORDINARY)
     h.rule("prod", guarantee={"cpus": 4000})
     assert len(victims(h.round())) == 2
     h.change_framework("y", needs=(need(TASK, 1, "eng/y"),))
@@ -335,14 +337,14 @@ def test_reduced_need_does_not_cancel_a_revocation_that_is_still_required():
     ("agents", "tasks"), [([8], [4]), ([4, 4], [2, 2]), ([4, 4], [4, 0]), ([2] * 4, [1] * 4)]
 )
 def test_revocation_equalizes_roles_despite_an_unused_guarantee(agents, tasks, guarantee):
-    h = two_subroles(agents, tasks)
+    h = two_subroles(agents, tasks, **ORDINARY)
     h.rule("prod", guarantee=guarantee)
     assert settle(h) == (2, 2, 2)
 
 
 @pytest.mark.parametrize(("agents", "tasks"), [([8], [8]), ([8], [6]), ([2] * 4, [2] * 4)])
 def test_unused_guarantee_on_a_busy_cluster_causes_no_extra_revocations(agents, tasks):
-    h = two_subroles(agents, tasks)
+    h = two_subroles(agents, tasks, **ORDINARY)
     h.rule("prod", guarantee={"cpus": 4000})
     assert settle(h) == (sum(tasks) - 2, 2, 2)
 
