@@ -312,7 +312,9 @@ class Model:
                 return "held"
         amounts = self._unreserved_part(wait, site)
         refusal = self.refusal(wait, site, amounts, is_moved=coming or is_borrowing)
-        return refusal if refusal or coming or wait.paid else self._refusal_before_exit(wait, site)
+        if refusal or coming or _may_await_exits(wait):
+            return refusal
+        return self._refusal_before_exit(wait, site)
 
     def refusal(
         self, wait: Wait, site: Site, amounts: Quantities, *, is_moved: bool = False
@@ -387,7 +389,7 @@ class Model:
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s, is_guest=guest)
             )
         # A task on borrowed CPUs can start now, even if tasks preempted for `wait` have not exited.
-        may_wait = wait.paid and not is_borrowing
+        may_wait = _may_await_exits(wait) and not is_borrowing
         is_freeing = later or (
             self.stopped and (coming or (may_wait and self._refusal_before_exit(wait, site)))
         )
@@ -558,3 +560,8 @@ class Model:
         if more:
             add(amounts, more, sign)
             self._undo.append(partial(add, amounts, more, -sign))
+
+
+def _may_await_exits(wait: Wait) -> bool:
+    """Return whether tasks may be placed although their quota is free only once victims exit."""
+    return bool(wait.paid) or wait.is_promised

@@ -19,6 +19,16 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "promised-task-keeps-its-room-while-other-works-victims-hold-the-quota": Scenario(
+        (LARGE, MEDIUM, LARGE),
+        (
+            Job("ann", 3, role="b/y", priority=-1),
+            Job("ann", 1),
+            Job("dee", 4, MEDIUM, start_s=5942, run_s=(5967, 3978), limit_s=5968),
+            Job("ann", 2, MEDIUM, role="b/y", start_s=11907, scheduler="transactions"),
+        ),
+        (Role("a", guarantee=(3, 6, 0)),),
+    ),
     "work-that-awaits-an-ending-gang-does-not-move-to-that-gangs-booked-agent": Scenario(
         ((6, 8, 0), MEDIUM, LARGE),
         (
