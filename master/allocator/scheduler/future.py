@@ -182,27 +182,31 @@ class Booker:
         # Preemptible work keeps its booking only while it is within its fair share.
         if model.is_guest(wait) or any(self._windows_change(wait, each) for each in bookings):
             return False
+        # Limits, guarantees and plans count the whole cluster, so any agent's work can use them up.
+        site = model.site(bookings[0].agent_id)
+        most = model.allowance(wait, site, wait.size).most if model.rules.has_rules else {}
+        if model.rules.quota.guarantees or most.keys() & wait.size:
+            return False
         if wait.is_promised:
             return True
         is_contested = any(model.policy.reach.has(self._contested, b.agent_id) for b in bookings)
-        if is_contested or roster.awaits_places:
+        # A task that still waits for its victims has yet to begin its time limit.
+        placed = (each for b in bookings for each in model.site(b.agent_id).placed)
+        is_unsettled = any(each.state is State.FREEING for each in placed)
+        if is_contested or is_unsettled or roster.awaits_places:
             return False
         # A small task gives its place to a user who holds less, unless there can be no such user.
         return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))
 
     def _windows_change(self, wait: Wait, booking: Booking) -> bool:
-        """Return whether reservations or maintenance change the rules before the booked start.
+        """Return whether the booked start meets a reservation or maintenance that one now misses.
 
-        The search applies the rules for a task that starts now. A later task may run into a period
-        that this one misses, or may have lost its own role's exemption from other guarantees.
+        The search allows only for what is in the way of a task that starts now.
         """
         model, start_s = self._model, booking.start_s
         site, ends_s = model.site(booking.agent_id), start_s + (wait.need.max_task_s or math.inf)
-        role, guest = wait.contender.role, model.is_guest(wait)
-        met = windows.in_the_way(site.agent, role, ends_s, start_s, is_guest=guest)
-        own = (w for w in site.agent.windows if windows.is_for(w, role))
-        loses_own = model.rules.has_rules and any(model.now_s < w.end_s <= start_s for w in own)
-        return loses_own or not set(met) <= set(model.in_the_way(wait, site))
+        met = windows.in_the_way(site.agent, wait.contender.role, ends_s, start_s)
+        return not set(met) <= set(model.in_the_way(wait, site))
 
     def _lend(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> None:
         """Open the bookings to preemptible tasks, once those can be told from earlier tasks.

@@ -347,9 +347,8 @@ class Lending:
         for task in unit.tasks:
             site = self._model.site(task.agent_id)
             starts = [each.start_s for each in site.agent.windows]
-            # A limit or guarantee can make a booking depend on tasks of other agents too.
-            futures = self._model.futures if self._model.rules.has_rules else [site.future]
-            starts += (each.start_s for each in futures if each is not None and each.is_certain)
+            if site.future is not None and site.future.is_certain:
+                starts.append(site.future.start_s)
             if self._is_reserved(site) or any(0 <= s - task.until_s < MAX_LENT_S for s in starts):
                 return True
         return False

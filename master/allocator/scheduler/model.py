@@ -74,7 +74,6 @@ class Model:
 
     Attributes:
         bookings: One booking for each placed task, and the future bookings.
-        futures: The future bookings.
         stopped: The tasks and gangs that the pass treats as ended.
         lenders: The tasks and gangs that should lend their CPUs.
     """
@@ -98,7 +97,7 @@ class Model:
         self.lenders: dict[Unit, None] = {}
         self._agents = agents
         self._sites: dict[str, Site] = {}
-        self.futures: list[Booking] = []
+        self._futures: list[Booking] = []
         self._placed: dict[Wait, list[Booking]] = {}
         self._undo: list[Callable[[], object]] = []
         rules.forget_offers()
@@ -312,7 +311,7 @@ class Model:
                 return "held"
         amounts = self._unreserved_part(wait, site)
         refusal = self.refusal(wait, site, amounts, is_moved=coming or is_borrowing)
-        if refusal or coming or _may_await_exits(wait):
+        if refusal or coming or wait.paid:
             return refusal
         return self._refusal_before_exit(wait, site)
 
@@ -344,7 +343,7 @@ class Model:
 
     def _passed(self, wait: Wait) -> list[Booking]:
         """Return the future bookings that a task of `wait` would not delay."""
-        return [each for each in self.futures if self.passes(wait, each)]
+        return [each for each in self._futures if self.passes(wait, each)]
 
     def _unreserved_part(self, wait: Wait, site: Site) -> Quantities:
         if not site.reserved:
@@ -389,7 +388,7 @@ class Model:
                 windows.in_the_way(site.agent, contender.role, math.inf, self.now_s, is_guest=guest)
             )
         # A task on borrowed CPUs can start now, even if tasks preempted for `wait` have not exited.
-        may_wait = _may_await_exits(wait) and not is_borrowing
+        may_wait = wait.paid and not is_borrowing
         is_freeing = later or (
             self.stopped and (coming or (may_wait and self._refusal_before_exit(wait, site)))
         )
@@ -516,7 +515,7 @@ class Model:
             if self.is_guest(booking.wait):
                 self.rules.count_guest(booking.owner.role, site.agent, booking.charged)
             self.bookings.append(booking)
-            self.futures.append(booking)
+            self._futures.append(booking)
 
     def charge(self, wait: Wait, site: Site, amounts: Quantities) -> None:
         """Count `amounts` against a framework's limits and guarantees, without placing a task."""
@@ -560,8 +559,3 @@ class Model:
         if more:
             add(amounts, more, sign)
             self._undo.append(partial(add, amounts, more, -sign))
-
-
-def _may_await_exits(wait: Wait) -> bool:
-    """Return whether tasks may be placed although their quota is free only once victims exit."""
-    return bool(wait.paid) or wait.is_promised

@@ -428,7 +428,8 @@ class Pass:
             obstacle = model.obstacle(wait, site)
             if not obstacle and wait.together > 1:
                 obstacle = model.refusal(wait, site, size)
-            verdict.obstacle = obstacle or "filtered"
+            # Declines never block a gang, whose later members must have lacked room instead.
+            verdict.obstacle = obstacle or ("nothing-free" if wait.need.gang else "filtered")
         self._blocked[wait.kind] = verdict
         if self.preemptor.settings.is_thorough:
             verdict.could_borrow = self.lending.could_borrow(wait, self._placer.fits)

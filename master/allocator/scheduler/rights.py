@@ -246,7 +246,8 @@ class Claim:
             return self._own_work(unit, pool, None) if fits else None
         if is_above and policy.options.preempt and policy.ranking.outranks(wait.contender, task):
             return Right(Cause.PRIORITY) if self._is_due(unit, pool, wait.since_s) else None
-        is_within = (self._is_entitled or is_same_user) and has_room(mine, wait)
+        is_within = self._fits_own_framework(mine) if is_same_user else self._is_entitled
+        is_within = is_within and has_room(mine, wait)
         yields = unit.is_preemptible and self._yields(unit, pool, mine, theirs, lacking, is_within)
         is_fair = (yields or (is_above and is_within)) and (
             policy.terms(pool, task.role).is_prompt
@@ -260,6 +261,12 @@ class Claim:
             # Name the reason that would apply whatever the shares were.
             self.obstacles.add("not-preemptible")
         return self._for_share(unit, pool, rivals, lacking) if is_fair else None
+
+    def _fits_own_framework(self, mine: Sequence[Node]) -> bool:
+        """Return whether the rest of a gang fits its framework's part of the user's share."""
+        wait = self._wait
+        left = wait.together - self._model.placed_count(wait)
+        return wait.together == 1 or not mine or mine[-1].units_within_share(wait.size) >= left
 
     def _is_in_time(self, unit: Unit) -> bool:
         """Return whether `unit` may be chosen in this pass. If not, ask for the next round."""

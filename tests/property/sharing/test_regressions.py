@@ -19,6 +19,42 @@ def stream(user, count, *run_s, **fields):
 
 
 SCENARIOS = {
+    "gang-beside-a-partial-reservation-is-not-taken-for-one-that-declined": Scenario(
+        ((4, 16, 0),) * 3,
+        (
+            Job("ann", 5),
+            Job("ann", 3, MEDIUM, start_s=23, run_s=(4657,), limit_s=9314, gang=True),
+            Job("ann", 1, start_s=2141),
+        ),
+        length_s=72000,
+        windows=(Window((0, 2), 2241, 5290, "lab", size=MEDIUM, lead_s=600),),
+    ),
+    "no-start-is-promised-behind-a-task-that-waits-for-its-victims": Scenario(
+        (LARGE,),
+        (
+            Job("ann", 2, MEDIUM, role="b/y"),
+            Job("ann", 1, start_s=2155),
+            Job("ann", 1, MEDIUM, role="b/y", start_s=3000, run_s=(190,), limit_s=191, priority=1),
+        ),
+        plan=Plan(delay_s=0),
+    ),
+    "preemptible-gang-and-task-of-one-user-do-not-preempt-each-other": Scenario(
+        (LARGE, LARGE),
+        (
+            Job("ann", 5, role="b/x", gang=True, preemptible=True),
+            Job("ann", 1, LARGE, role="b/x", preemptible=True),
+            Job("ann", 1, MEDIUM),
+        ),
+    ),
+    "no-start-is-promised-under-a-limit-that-other-agents-can-use-up": Scenario(
+        (MEDIUM, MEDIUM, (4, 8, 2)),
+        (
+            Job("ann", 2, (1, 2, 1), run_s=(4304,), limit_s=4305),
+            Job("bob", 1, (1, 2, 1), role="b/x", start_s=19),
+            Job("ann", 3, role="b/x", start_s=1808),
+        ),
+        (Role("b/x", limit=(3, inf, inf)),),
+    ),
     "promised-task-keeps-its-room-while-other-works-victims-hold-the-quota": Scenario(
         (LARGE, MEDIUM, LARGE),
         (
