@@ -33,8 +33,16 @@ def queue_of(done: Pass, waits: Sequence[Wait]) -> list[Queued]:
 def _entry(done: Pass, wait: Wait) -> Queued:
     reason, verdict = summarize(done, wait), done.verdicts.get(wait)
     entry = Queued(wait.contender.framework_id, wait.need, wait.count, wait.submitted_s, reason)
-    if verdict is None or (future := verdict.future) is None:
+    if verdict is None:
         return entry
+    if (future := verdict.future) is None:
+        # Just before the time limits that it waits for, work holds the room instead of a booking.
+        units = [each.unit for each in verdict.victims]
+        if not units or any(each.cause or each.unit.is_leaving for each in verdict.victims):
+            return entry
+        ending = [task for unit in units for task in unit.tasks]
+        start_s = max(done.model.now_s, *(task.until_s for task in ending))
+        return replace(entry, start_s=start_s, is_certain=wait.is_promised, waits_for=ending)
     idle: dict[str, int] = {}
     for booking in done.model.bookings:
         if booking.wait is wait and booking.state is State.FUTURE:

@@ -221,7 +221,10 @@ def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
     text = Message("freed resources are kept for ", who)
     if booking.is_certain:
         left = format_duration(max(1.0, booking.start_s - done.model.now_s))
-        text += f", which starts in at most {left}"
+        is_promised = done.verdicts[booking.wait].is_promised
+        text += (
+            f", which {'starts in at most' if is_promised else 'is expected to start in'} {left}"
+        )
     return text
 
 

@@ -528,6 +528,7 @@ SEEDS = {
     "new-loan-stays-ahead-of-a-booking-of-the-same-pass": 560293,
     "gang-fills-its-reservation-before-other-agents": 560379,
     "preempted-job-takes-over-the-booking-of-its-users-later-job": 500534,
+    "queue-shows-a-start-within-the-grace-period-of-a-time-limit": 1611675,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {

@@ -114,6 +114,16 @@ def test_start_that_time_limits_guarantee_is_kept_however_far_and_whatever_is_es
     assert (booked_agents(h), entry.is_certain, entry.idle) == (["a0"], True, {"cpus": 3000})
 
 
+def test_queue_still_shows_a_promised_start_in_the_last_seconds_before_it():
+    h = cluster("cpus:4")
+    hog(h, "a0", "cpus:1", 1, cost=None, ran_s=0.0, limit_s=HOUR_S)
+    waiting(h, "wide", need("cpus:4"))
+    start_s = queue(h)[0].start_s
+    h.advance(HOUR_S - 2)
+    [entry] = queue(h)
+    assert (entry.start_s, entry.is_certain) == (start_s, True)
+
+
 @pytest.mark.parametrize(("holds", "is_certain"), [(0, True), (1, False)])
 def test_small_task_is_promised_a_start_only_if_no_user_can_hold_less(holds, is_certain):
     h = cluster("cpus:2")

@@ -129,6 +129,15 @@ def test_reason_names_the_booking_ahead_and_the_time_limit_that_would_backfill()
     assert text.endswith("with a --time-limit under 10 min 0 s, it could start now")
 
 
+def test_reason_does_not_promise_the_start_of_a_booking_ahead_that_has_no_promise():
+    h = cluster("cpus:4", policies={"w": RolePolicy(limit={"cpus": 100_000})})
+    hog(h, "a0", "cpus:2", 1, ran_s=100.0, cost=None, limit_s=700.0)
+    h.framework("wide", "w", needs=(need("cpus:4", 1, "w"),))
+    h.round()
+    h.framework("f", "w", user="wide", needs=(need("cpus:1", 1, "w"),))
+    assert "(wide), which is expected to start in 10 min 0 s" in why(h)
+
+
 def test_reason_says_that_the_framework_declined_the_room():
     h = cluster("cpus:4")
     h.framework("f", needs=(need("cpus:1"),))
