@@ -102,9 +102,10 @@ def notices_of(done: Pass) -> Iterator[Notice]:
                 continue
             pool, role = policy.pool_of(unit.first.agent_id), unit.first.role
             reason = policy.reason(pool, wait.contender, role, cause)
-            grace_s = policy.terms(pool, role).grace_s
             if cause in (Cause.RESERVATION, Cause.BOOKING, Cause.IDLE):
-                reason, grace_s = Policy.reason(policy, pool, wait.contender, role, cause), None
+                reason = Policy.reason(policy, pool, wait.contender, role, cause)
+            is_urgent = cause in (Cause.RESERVATION, Cause.IDLE)
+            grace_s = None if is_urgent else policy.terms(pool, role).grace_s
             for task in unit.tasks:
                 yield Notice(
                     task, wait.contender.framework_id, reason, grace_s, cause is Cause.IDLE

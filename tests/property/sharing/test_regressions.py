@@ -529,6 +529,7 @@ SEEDS = {
     "gang-fills-its-reservation-before-other-agents": 560379,
     "preempted-job-takes-over-the-booking-of-its-users-later-job": 500534,
     "queue-shows-a-start-within-the-grace-period-of-a-time-limit": 1611675,
+    "victims-of-a-booking-and-a-share-get-the-same-grace-under-a-plan": 406321,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
