@@ -1,8 +1,8 @@
 """The order in which a scheduling pass serves waiting tasks.
 
-At each level of the share tree, the sibling that is furthest below its share goes first, and the
-longest wait breaks ties. A user's own work goes by priority, then services and interactive work
-before batch work, and then by age.
+At each level of the share tree, the sibling that is furthest below its share goes first. A tie goes
+to interactive work, and then to the longest wait. A user's own work goes by priority, then services
+and interactive work before batch work, and then by age.
 """
 
 from __future__ import annotations
@@ -35,6 +35,12 @@ class _Entry:
     user: Node | None = None
     heap: list[tuple[tuple[float, ...], int, _Entry]] = field(default_factory=list)
 
+    def is_interactive(self) -> bool:
+        """Return whether somebody waits at a terminal for the entry's first item."""
+        if self.heap:
+            return self.heap[0][2].is_interactive()
+        return isinstance(self.item, Wait) and self.item.need.interactive
+
 
 class Order:
     """A priority queue of waiting work, reordered as each placement changes a user's usage."""
@@ -61,7 +67,8 @@ class Order:
             leaf = _Entry(framework, next(numbers), since_s, item, above[-1])
             children.setdefault(parent, []).append(leaf)
             self.size += 1
-        for parent, below in children.items():
+        # An entry's key depends on its first item, so the lower levels are sorted first.
+        for parent, below in reversed(children.items()):
             parent.heap = sorted((self._key(each), each.number, each) for each in below)
 
     def first(self) -> Item | None:
@@ -82,7 +89,7 @@ class Order:
 
     def _key(self, entry: _Entry) -> tuple[float, ...]:
         if entry.user is None:
-            return *self._policy.position(entry.node), entry.since_s
+            return *self._policy.position(entry.node), not entry.is_interactive(), entry.since_s
         wait, usage = entry.item if isinstance(entry.item, Wait) else None, 0.0
         if (wait is None or wait.need.preemptible) and len(entry.user.children) > 1:
             # If a user has N frameworks, sort those with at least 1/N of the user's usage last.

@@ -234,3 +234,18 @@ def test_users_frameworks_share_free_resources_only_if_they_are_preemptible(pree
         h.advance(1.0)
     h.end(task)
     assert cpus_of(h.cycle()) == expected
+
+
+@pytest.mark.parametrize(("shell_holds", "first"), [(1, "shell"), (2, "sweep")])
+def test_interactive_work_goes_first_only_among_users_who_hold_the_same(shell_holds, first):
+    h = cluster(f"cpus:{1 + shell_holds}")
+    holder(h, "sweep", watching=True, needs=(need("cpus:1", 9, name="sweep"),))
+    h.fill("sweep", "a0", "cpus:1", 1, cost=None)
+    holder(h, "shell", watching=True)
+    h.fill("shell", "a0", "cpus:1", shell_holds, cost=None)
+    h.round()
+    h.advance(60.0)
+    wanted = need("cpus:1", shell_holds + 1, name="shell", interactive=True)
+    h.change_framework("shell", needs=(wanted,))
+    h.round()
+    assert h.allocator.queue(h.cluster, h.now_s)[0].need.name == first
