@@ -149,7 +149,9 @@ class Listing:
     def _add_forecast(self, entry: Entry, queued: Queued, is_open: bool) -> None:
         if reason := self._disclosure.text(queued.reason):
             entry.reason = reason if is_open else without_quoted(reason)
-        earliest_s = -math.inf if queued.is_certain else self._now.monotonic_s + _MIN_GUESS_S
+        ends_s = max((each.until_s for each in queued.waits_for), default=math.inf)
+        is_guess = not queued.is_certain and ends_s == math.inf
+        earliest_s = self._now.monotonic_s + _MIN_GUESS_S if is_guess else -math.inf
         if queued.start_s is not None and earliest_s <= queued.start_s < math.inf:
             entry.start_time = queued.start_s + self._offset_s
             entry.start_is_certain = queued.is_certain

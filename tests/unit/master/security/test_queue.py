@@ -1,6 +1,7 @@
 """What GET_QUEUE shows to whom, and who may call EXTEND_TASKS."""
 
 import asyncio
+import math
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -157,12 +158,22 @@ async def test_reason_of_the_callers_own_work_omits_a_hidden_role(lab):
 
 
 @pytest.mark.parametrize(
-    ("in_s", "is_certain", "is_shown"), [(13, True, True), (13, False, False), (7200, False, True)]
+    ("in_s", "has_limit", "is_certain", "is_shown"),
+    [
+        (13, True, True, True),
+        (13, True, False, True),
+        (13, False, False, False),
+        (7200, False, False, True),
+    ],
 )
-async def test_start_is_not_guessed_from_tasks_that_just_started(lab, in_s, is_certain, is_shown):
+async def test_start_is_not_guessed_from_tasks_that_just_started(
+    lab, in_s, has_limit, is_certain, is_shown
+):
     allocator = lab.world.cluster.allocator
     [entry] = allocator.queue()
     start_s = lab.world.clock.now().monotonic_s + in_s
-    allocator.queue = lambda *_: [replace(entry, start_s=start_s, is_certain=is_certain)]
+    awaited = replace(entry.waits_for[0], until_s=start_s if has_limit else math.inf)
+    entry = replace(entry, start_s=start_s, is_certain=is_certain, waits_for=[awaited])
+    allocator.queue = lambda *_: [entry]
 
     assert (await queue_for(lab)).entries[1].HasField("start_time") is is_shown
