@@ -450,6 +450,9 @@ class Model:
             if future is not None and task.until_s > future.start_s and not future.counts_on(task):
                 self._add(future.slack, task.reusable.scalars, 1)
             self.release(task, site)
+            if self.deficit and is_preemptible(task.cost) and self._is_killed(task):
+                # This part of the deficit arose only because the accounts no longer count the task.
+                self._add(self.deficit, least(self.deficit, task.resources.scalars), -1)
             for node in self.path(site.pool, task.framework_id, task.role):
                 self._add(node.held, task.resources.scalars, -1)
                 self._add(node.lent, {"cpus": cpus_of([task])} if unit in self.lenders else {}, -1)
@@ -523,9 +526,12 @@ class Model:
 
     def _charge_task(self, task: Tenant, site: Site, sign: int) -> None:
         # The accounts do not count a task as preemptible once it has been killed.
-        is_killed = (task.framework_id, task.task_id) in self.units.killed_s
-        pair, guest = (task.framework_id, task.role), is_preemptible(task.cost) and not is_killed
+        guest = is_preemptible(task.cost) and not self._is_killed(task)
+        pair = task.framework_id, task.role
         self._charge(pair, site, task.resources.scalars, sign, short=task.short, guest=guest)
+
+    def _is_killed(self, task: Tenant) -> bool:
+        return (task.framework_id, task.task_id) in self.units.killed_s
 
     def _charge(
         self,
