@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import Final
 
 from master.allocator.needs import unmet
 from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
 from master.allocator.roles import Contender
 from master.allocator.scheduler.reach import Mask, Reach
-from master.allocator.scheduler.shares import ShareTree
+from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
 
 # The maximum number of agent subsets, defined by placement constraints, that get their own
@@ -89,6 +90,27 @@ def fill(
     for want in wants:
         tree.add(want.contender.framework_id, want.contender.role, {}, want.amounts)
     return confined
+
+
+def extend_limits(tree: ShareTree, sizes: Iterable[tuple[Contender, Quantities]]) -> None:
+    """Limit each role's other resources to what work of these sizes can use within its limit.
+
+    For example, a role that is limited to 2 GPUs, and whose tasks take 8 CPUs for each GPU, has no
+    use for more than 16 CPUs, however many of its users wait.
+    """
+    by_node: dict[Node, list[Quantities]] = {}
+    for contender, size in sizes:
+        for node in (each for each in tree.path(*contender.pair) if each.limit):
+            by_node.setdefault(node, []).append(size)
+    for node, found in by_node.items():
+        limits = dict(node.limit)
+        for name, (limited, milli) in product(node.want, node.limit.items()):
+            using = [size for size in found if size.get(name)]
+            if using and all(size.get(limited) for size in using):
+                most = max(milli * size[name] // size[limited] for size in using)
+                most = max(most, node.held.get(name, 0), node.floor(name))
+                limits[name] = min(most, limits.get(name, most))
+        node.limit = limits
 
 
 def _held(contender: Contender, held: Quantities, reach: Reach, agents: Mask) -> Iterator[Want]:

@@ -17,7 +17,7 @@ from master.allocator.needs import allocated
 from master.allocator.quantities import Quantities, add, covers, subtract, whole
 from master.allocator.roles import Contender, Roster
 from master.allocator.scheduler import windows
-from master.allocator.scheduler.demand import Want, fill, waiting_wants
+from master.allocator.scheduler.demand import Want, extend_limits, fill, waiting_wants
 from master.allocator.scheduler.reach import Mask, Reach
 from master.allocator.scheduler.shares import Node, ShareTree
 from master.allocator.scheduler.waits import Wait
@@ -206,6 +206,9 @@ class Policy:
         tree = _tree(self.options, self.roster, self.reach, holdings, waiting)
         for role, amounts in self._reserved.items():
             tree.role_path(role)[-1].reserved = amounts
+        if any(node.limit for node in tree.nodes.values()):
+            sizes = ((wait.contender, wait.size) for wait in self.waits)
+            extend_limits(tree, [*holdings.items(), *sizes])
         kept: Quantities = {}
         if self.reach.with_gpus and not all(wait.contender.gpu_capable for wait in self.waits):
             # What is kept for GPUs that nobody wants is in nobody's share.

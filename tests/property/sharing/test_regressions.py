@@ -531,6 +531,7 @@ SEEDS = {
     "queue-shows-a-start-within-the-grace-period-of-a-time-limit": 1611675,
     "victims-of-a-booking-and-a-share-get-the-same-grace-under-a-plan": 406321,
     "killed-preemptible-task-opens-no-gap-in-a-guarantee": 470782,
+    "limit-on-cpus-also-caps-the-memory-demand-of-several-users": 391539,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
