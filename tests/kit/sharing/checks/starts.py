@@ -140,6 +140,11 @@ class OwedWorkStarts(QuietCheck):
             return False
         tasks = (x for x in state.tasks.values() if x.work.role not in state.guarantees)
         victims = {x for x in tasks if not x.work.is_under(work.role)}
+        if work.job.preemptible:
+            # Preemptible work may use another role's reservation, but only while that is idle.
+            for window in (x for x in state.windows() if x.start_s <= state.now_s):
+                inside = {x for x in victims if x.host in window.hosts}
+                victims -= {x for x in inside if window.admits(x.work.job.role)}
         return state.fits(work, {x for x in victims if x.host in owned or not owned})
 
     def _is_owed_by_preemptible_work(self, work):
