@@ -223,6 +223,7 @@ class Preemptor:
             survey is None
             or self.settings.is_thorough
             or (survey.yielding and wait.lends_s < math.inf)
+            or self._has_reservation(wait)
         ):
             return agent_ids
         claim = Claim(model, wait, verdict, is_round=True)
@@ -247,6 +248,7 @@ class Preemptor:
         if (
             wait.need.priority > 0
             or policy.options.preempt
+            or self._has_reservation(wait)
             or (role, user) in survey.yielding
             or (OTHER_DEFAULT_ROLE.get(role), user) in survey.yielding
             or ("gpus" in wait.size and any(each.is_idle for each in survey.examples.values()))
@@ -262,6 +264,12 @@ class Preemptor:
         self.wake_s = min(self.wake_s, ripe_s)
         freed = (task.agent_id for unit in model.stopped for task in unit.tasks)
         return [*survey.with_cheap_work, *freed]
+
+    def _has_reservation(self, wait: Wait) -> bool:
+        """Return whether a gang may evict from a reservation that holds only some of its tasks."""
+        model, role = self._model, wait.contender.role
+        agents = model.policy.reach.with_windows if wait.together > 1 else ()
+        return any(model.rules.has_reservation(role, agent) for agent in agents)
 
     def _survey(self, mask: Mask, size: int) -> Survey | None:
         """Summarize the tasks on a sample of agents, or return None after _MAX_SAMPLES samples."""

@@ -532,6 +532,7 @@ SEEDS = {
     "victims-of-a-booking-and-a-share-get-the-same-grace-under-a-plan": 406321,
     "killed-preemptible-task-opens-no-gap-in-a-guarantee": 470782,
     "limit-on-cpus-also-caps-the-memory-demand-of-several-users": 391539,
+    "gang-that-is-larger-than-its-reservation-evicts-from-it": 915989,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
