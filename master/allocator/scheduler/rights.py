@@ -335,8 +335,10 @@ class Claim:
         placed = self._model.placed_count(wait) if wait.need.gang else 0
         if not all(node.is_short_of_share(wait.size, placed) for node in mine):
             return False
-        # Without this test, the victim could win the resources back for its fair share.
-        if not (is_within or _exceeds_share(theirs, lacking)):
+        # Without this test, the victim could win the resources back for its fair share. A plan's
+        # consumers may be in different departments, so only their targets can be compared.
+        is_comparable = is_within and theirs[0].key.kind != "consumer"
+        if not (is_comparable or _exceeds_share(theirs, lacking)):
             return False
         gained, kept = dict(mine[0].held), {name: theirs[0].running(name) for name in capacity}
         add(gained, wait.size, wait.together - placed)

@@ -28,6 +28,7 @@ class Vacancies:
         # Maps (task size, eligible agents) to (candidate agents, position in `_changes`). The
         # changes after that position have not been applied to the candidates yet.
         self._indexes: dict[tuple[Resources, Mask], tuple[dict[str, None], int]] = {}
+        self._reach: Reach | None = None
         self._rotation = 0
         # Each agent's unallocated resources, cached until the next call of `changed`.
         self._unallocated: dict[str, Quantities] = {}
@@ -44,6 +45,9 @@ class Vacancies:
         self, view: ClusterView, reach: Reach, size: Resources, mask: Mask
     ) -> Iterator[str]:
         """Yield agents on which `size` is free or on offer. A few may be outside of `mask`."""
+        if reach is not self._reach:
+            # In another snapshot, the same mask can stand for other agents.
+            self._reach, self._indexes = reach, {}
         index, seen = self._indexes.pop((size, mask), (None, 0))
         if index is None:
             index = dict.fromkeys(agent.agent_id for agent in reach.agents(mask))

@@ -533,6 +533,9 @@ SEEDS = {
     "killed-preemptible-task-opens-no-gap-in-a-guarantee": 470782,
     "limit-on-cpus-also-caps-the-memory-demand-of-several-users": 391539,
     "gang-that-is-larger-than-its-reservation-evicts-from-it": 915989,
+    "free-agent-is-found-after-another-agent-is-lost": 660526,
+    "preemptible-work-within-its-target-is-not-reclaimed": 197028,
+    "preemptible-task-within-its-target-is-not-reclaimed-for-another-department": 362449,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
