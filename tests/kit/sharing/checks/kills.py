@@ -75,8 +75,7 @@ class KillsAreJustified(Check):
             if hosts & set(state.role(claimant.role).hosts):
                 return "owned host"
             is_owed = state.is_within_guarantee(claimant, claimant.unit_size, gone)
-            protected = state.guarantees.get(victim.role, NOTHING)
-            if is_owed and any(sizes.excess(state.usage(victim.role), protected)):
+            if is_owed and any(sizes.excess(state.usage(victim.role), self._protected(victim))):
                 return "guarantee"
         if claimant.owner == victim.owner:
             if claimant.job.priority > victim.job.priority:
@@ -92,6 +91,17 @@ class KillsAreJustified(Check):
         if victim.job.preemptible and unit[0].started_s >= claimant.waiting_since_s:
             return "booking"
         return ""
+
+    def _protected(self, victim):
+        """Return the role's guarantee. A plan scales it down if lost agents leave too little."""
+        state = self.state
+        guarantee = state.guarantees.get(victim.role, NOTHING)
+        if not state.scenario.plan:
+            return guarantee
+        capacity = sizes.total(state.agents.values())
+        owned = sizes.total(x for role, x in state.guarantees.items() if len(role) == 1)
+        parts = (capacity[k] / owned[k] if owned[k] > capacity[k] else 1 for k in KINDS)
+        return tuple(amount * part for amount, part in zip(guarantee, parts, strict=True))
 
     def _holds_more(self, victim, claimant, gone):
         """Compare the two roles or users at which the owners' paths in the share tree part.
