@@ -39,18 +39,34 @@ class GuaranteesAreKept(Check):
 
     The check ends when an agent is lost or a reservation is booked, because either can take the
     room. Under a plan, it covers preemptible work too, and applies if no consumer lends.
+
+    A lending task gets its CPUs back even from that room. Later work may not widen the gap.
     """
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self._gap_cpus = 0
+
+    def on_resume(self, task, length_s):
+        free, kept = self._room(self.state.guarantees)
+        missing = min(sizes.excess(kept, free)[0], self._gap_cpus + task.work.size[0])
+        self._gap_cpus = max(self._gap_cpus, missing)
 
     def on_launch(self, task):
         state, work, scenario = self.state, task.work, self.state.scenario
         is_intact = len(state.agents) == len(scenario.agents) and not scenario.windows
         if not (state.guarantees and is_intact) or any(role.lend for role in scenario.roles):
             return
-        yielding = {x for x in state.tasks.values() if x.work.job.preemptible and not scenario.plan}
-        if task in yielding:
+        if work.job.preemptible and not scenario.plan:
             return
-        others = [x for x in state.guarantees.items() if not work.is_under(x[0])]
-        kept = sizes.total(sizes.excess(x, state.usage(role, yielding)) for role, x in others)
-        free = sizes.total(state.free(yielding | state.paused()).values())
-        is_kept = all(free[k] >= kept[k] for k in KINDS if work.size[k])
+        free, kept = self._room([role for role in state.guarantees if not work.is_under(role)])
+        allowed = sizes.plus(free, (self._gap_cpus, 0, 0))
+        is_kept = all(allowed[k] >= kept[k] for k in KINDS if work.size[k])
         self.require("guarantee-is-kept", is_kept, f"{task} leaves {free} for {kept}")
+
+    def _room(self, roles):
+        """Return what is free or yields at once, and what the roles' guarantees leave unused."""
+        state, has_plan = self.state, self.state.scenario.plan
+        yielding = {x for x in state.tasks.values() if x.work.job.preemptible and not has_plan}
+        unused = (sizes.excess(state.guarantees[x], state.usage(x, yielding)) for x in roles)
+        return sizes.total(state.free(yielding | state.paused()).values()), sizes.total(unused)
