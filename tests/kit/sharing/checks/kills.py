@@ -140,9 +140,15 @@ class KillsAreJustified(Check):
         self.reach(f"cause: {notice.cause}")
         is_for_batch = not any(each.job.min_ready for each in claimants)
         if victim.job.min_ready and is_for_batch and notice.cause not in _OVERRIDING:
-            left = sum(not each.dying for each in victim.tasks)
+            left = sum(not x.dying or self._is_for_service(x, notice) for x in victim.tasks)
             message = f"{claimants} leaves {victim} {left} instances"
             self.require("service-keeps-min-ready", left >= victim.job.min_ready, message)
+
+    def _is_for_service(self, task, earlier):
+        """Return whether another service took the instance, no sooner than the `earlier` notice."""
+        notice = self._notices.get(task)
+        is_later = notice is not None and notice.given_s >= earlier.given_s
+        return is_later and any(each.job.min_ready for each in notice.claimants)
 
     def _require_use(self, task, notice):
         if self.state.disturbed_s <= notice.given_s:
