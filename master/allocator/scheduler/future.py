@@ -53,6 +53,8 @@ _MAX_SEARCHES: Final = 8
 # this number.
 _REVIEWS: Final = 8
 _MIN_REVIEW_S: Final = 60.0
+# How long after a start should have become near, or distant, the booking is reviewed.
+_REVIEW_MARGIN_S: Final = 5.0
 # An estimated start is near if it is within _NEAR_S, or within _NEAR_PART of the time waited.
 _NEAR_S: Final = 4 * 3600.0
 _NEAR_PART: Final = 1 / 20
@@ -158,7 +160,7 @@ class Booker:
         self._contested |= model.policy.agents_for(wait)
         self._lend(wait, verdict, search.bookings)
         if is_reviewed:
-            change_s = abs(first.start_s - self._near_until_s(wait)) + _MIN_REVIEW_S
+            change_s = abs(first.start_s - self._near_until_s(wait)) + _REVIEW_MARGIN_S
             self.wake_s = min(self.wake_s, model.now_s + change_s)
         if search.is_for_rule:
             self._by_role[wait.contender.role] = first

@@ -536,6 +536,7 @@ SEEDS = {
     "free-agent-is-found-after-another-agent-is-lost": 660526,
     "preemptible-work-within-its-target-is-not-reclaimed": 197028,
     "preemptible-task-within-its-target-is-not-reclaimed-for-another-department": 362449,
+    "booking-opens-promptly-once-its-start-is-distant": 1715594,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
