@@ -118,7 +118,8 @@ class KillsAreJustified(Check):
         )
         theirs = state.weighted_usage(node, kept)
         rival = branch(claimant.owner, victim.owner)[0]
-        owned = state.guarantees.get(rival, NOTHING) if state.scenario.plan else NOTHING
+        below = sizes.total(x for role, x in state.guarantees.items() if rival in branch(role))
+        owned = state.guarantees.get(rival, below) if state.scenario.plan else NOTHING
         mine = state.weighted_usage(rival, sizes.times(owned, -1), gone)
         return any(theirs[k] > mine[k] for k in KINDS if victim.size[k])
 
