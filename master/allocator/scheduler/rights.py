@@ -114,6 +114,11 @@ def _exceeds_share(nodes: Sequence[Node], names: Collection[str]) -> bool:
     return any(all(node.excess(name) for node in nodes) for name in names)
 
 
+def _are_siblings(one: Node, other: Node) -> bool:
+    """Return whether rivals have one parent. A plan's leaf consumers are all on the top level."""
+    return one.key.consumer.rpartition("/")[0] == other.key.consumer.rpartition("/")[0]
+
+
 def _is_split_user(one: Node, other: Node) -> bool:
     """Return whether two user nodes stand for one person in the two default roles."""
     role = OTHER_DEFAULT_ROLE.get(one.key.role)
@@ -335,9 +340,8 @@ class Claim:
         placed = self._model.placed_count(wait) if wait.need.gang else 0
         if not all(node.is_short_of_share(wait.size, placed) for node in mine):
             return False
-        # Without this test, the victim could win the resources back for its fair share. A plan's
-        # consumers may be in different departments, so only their targets can be compared.
-        is_comparable = is_within and theirs[0].key.kind != "consumer"
+        # Without this test, the victim could win the resources back for its fair share.
+        is_comparable = is_within and _are_siblings(mine[0], theirs[0])
         if not (is_comparable or _exceeds_share(theirs, lacking)):
             return False
         gained, kept = dict(mine[0].held), {name: theirs[0].running(name) for name in capacity}
