@@ -201,14 +201,16 @@ class Booker:
         return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))
 
     def _windows_change(self, wait: Wait, booking: Booking) -> bool:
-        """Return whether the booked start meets a reservation or maintenance that one now misses.
+        """Return whether reservations or maintenance differ between now and the booked start.
 
         The search allows only for what is in the way of a task that starts now.
         """
         model, start_s = self._model, booking.start_s
         site, ends_s = model.site(booking.agent_id), start_s + (wait.need.max_task_s or math.inf)
         met = windows.in_the_way(site.agent, wait.contender.role, ends_s, start_s)
-        return not set(met) <= set(model.in_the_way(wait, site))
+        # Until a partial reservation ends, other work can take the rest of its agent.
+        is_shared = any(each.resources and each.end_s <= start_s for each in site.agent.windows)
+        return is_shared or not set(met) <= set(model.in_the_way(wait, site))
 
     def _lend(self, wait: Wait, verdict: Verdict, bookings: Sequence[Booking]) -> None:
         """Open the bookings to preemptible tasks, once those can be told from earlier tasks.

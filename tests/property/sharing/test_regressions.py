@@ -537,6 +537,7 @@ SEEDS = {
     "preemptible-work-within-its-target-is-not-reclaimed": 197028,
     "preemptible-task-within-its-target-is-not-reclaimed-for-another-department": 362449,
     "booking-opens-promptly-once-its-start-is-distant": 1715594,
+    "start-behind-a-partial-reservation-is-not-promised": 929541,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
