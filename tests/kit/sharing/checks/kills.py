@@ -31,7 +31,7 @@ class Notice:
 class KillsAreJustified(Check):
     """A task is killed only after a notice, for waiting work that may preempt it and then starts.
 
-    The cause is judged when the notice is given, and reported only if the task is killed.
+    The cause must hold at the notice or at the kill, and is reported only if the task is killed.
     """
 
     def __init__(self, cluster):
@@ -130,6 +130,8 @@ class KillsAreJustified(Check):
         if task.is_ending or (state.must_move(task) and not notice):
             return
         self.require("kill-has-notice", notice, f"{task} had no notice")
+        if not notice.cause and state.now_s > notice.given_s + _SETTLE_S:
+            self._judge(task)
         # A scheduler may kill its task as soon as it has the notice.
         self.cluster.after(2 * _SETTLE_S, partial(self._require_cause, task, notice))
         wait_s = max(0, notice.deadline_s - state.now_s) + START_S
