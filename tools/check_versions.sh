@@ -42,4 +42,4 @@ check() {
 mapfile -t lowest < <(sed -nE 's/^ +"(protobuf|grpcio|click)>=([0-9.]+).*/\1==\2/p' pyproject.toml)
 [ "${#lowest[@]}" = 3 ] || { echo "check_versions: no floors in pyproject.toml" >&2; exit 1; }
 check "${lowest[@]}"
-check protobuf==7.36.2
+check protobuf==7.37.1

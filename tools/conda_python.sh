@@ -6,7 +6,7 @@
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly VERSIONS=(3.12 3.13 3.14)
+readonly VERSIONS=(3.14 3.15)
 
 requirements=$(.venv/bin/python -c '
 import tomllib

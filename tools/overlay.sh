@@ -2,7 +2,7 @@
 # Install exact package versions into a cached directory and print its path. Put the directory
 # on PYTHONPATH to use these versions instead of those in .venv.
 #
-#   tools/overlay.sh protobuf==5.29.1 click==8.2.1
+#   tools/overlay.sh protobuf==6.31.1 click==8.2.1
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -24,8 +24,8 @@ out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
 # Generated code requires runtimes at least as new as its generator, so this version sets the
-# floors in pyproject.toml. It is installed outside .venv because it requires protobuf 5.
-generator=$(tools/overlay.sh grpcio-tools==1.71.0)
+# floors in pyproject.toml. It is the oldest with wheels for Python 3.14, and stays outside .venv.
+generator=$(tools/overlay.sh grpcio-tools==1.75.1)
 protoc() { PYTHONPATH=$generator "$BIN/python" -m grpc_tools.protoc -I proto "$@"; }
 protoc --python_out="$out" "${protos[@]}" \
     --plugin="$BIN/protoc-gen-mypy" --mypy_out="quiet:$out"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Create .venv (Python 3.11 or newer) with an editable install of the package and the development
+# Create .venv (on the Python of .python-version) with an editable install of the package and the development
 # tools pinned in constraints.txt. Does nothing when .venv is up to date. Only the --with-*-packages
 # options need root or write outside the checkout.
 #
@@ -41,8 +41,8 @@ readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp SPARK_
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 # Debian lacks Traefik, and version 3 has no Marathon provider.
 readonly TRAEFIK_VERSION=2.11
-readonly JUPYTER_VERSION=4.7.0 TENSORBOARD_VERSION=2.22.0
-readonly WEB_STACK=('celery[redis]==5.7.0' fastapi==0.170.9 uvicorn==0.58.0)
+readonly JUPYTER_VERSION=4.7.1 TENSORBOARD_VERSION=2.22.0
+readonly WEB_STACK=('celery[redis]==5.7.0' fastapi==0.171.0 uvicorn==0.59.1)
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 die() { say "$@"; exit 1; }
@@ -156,33 +156,22 @@ install_programs() {
 
 # --- Python ------------------------------------------------------------------------------------
 
-new_enough() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
+PYTHON_VERSION=$(<.python-version)
+readonly PYTHON_VERSION
 
-candidates() {
-    local name
-    if [ -n "${PYTHON:-}" ]; then
-        echo "$PYTHON"
-        return
-    fi
-    # The system Python comes first. It is an optimized build, unlike the default one of pyenv, and
-    # tasks that run as other users can execute it.
-    for name in /usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14; do
-        command -v "$name" || true
-    done
-    ls -d "${PYENV_ROOT:-${HOME:-/nonexistent}/.pyenv}"/versions/3.*/bin/python3 2>/dev/null || true
+is_supported() {
+    "$1" -c 'import sys; sys.exit(sys.version_info[:2] < tuple(map(int, sys.argv[1].split("."))))' \
+        "$PYTHON_VERSION" >/dev/null 2>&1
 }
 
-# Print the first interpreter that is new enough.
+# Print the interpreter without symbolic links. A link may lead through a home directory, which
+# tasks that run as other users cannot enter.
 find_python() {
-    local python
-    while read -r python; do
-        if new_enough "$python"; then
-            echo "$python"
-            return
-        fi
-    done < <(candidates)
-    die "no Python 3.11 or newer found (looked for: $(candidates | tr '\n' ' '));" \
-        "install one (Debian, Ubuntu: apt-get install python3) or set PYTHON=/path/to/python"
+    local python=${PYTHON:-python$PYTHON_VERSION}
+    is_supported "$python" ||
+        die "$python is missing or older than Python $PYTHON_VERSION;" \
+            "install it (uv python install $PYTHON_VERSION) or set PYTHON=/path/to/python"
+    "$python" -c 'import os, sys; print(os.path.realpath(sys.executable))'
 }
 
 # Debian's Python can put pip into a new environment only if python3-venv is installed. Download
@@ -206,7 +195,7 @@ fingerprint() {
     {
         pwd
         awk '/^\[/ { keep = /^\[(build-system|project|tool\.setuptools)/ } keep' pyproject.toml
-        cat constraints.txt tools/setup.sh mesos_py/version.py
+        cat .python-version constraints.txt tools/setup.sh mesos_py/version.py
     } | sha256sum
 }
 
@@ -214,7 +203,7 @@ up_to_date() { [ -x "$VENV/bin/python" ] && [ "$(cat "$1" 2>/dev/null)" = "$(fin
 
 make_venv() {
     local python
-    if "$VENV/bin/python" -c 'import pip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+    if is_supported "$VENV/bin/python" && "$VENV/bin/python" -c 'import pip' 2>/dev/null; then
         return
     fi
     python=$(find_python)

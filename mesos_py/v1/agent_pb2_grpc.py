@@ -7,7 +7,7 @@ from mesos_py.v1 import agent_pb2 as mesos__py_dot_v1_dot_agent__pb2
 from mesos_py.v1 import history_pb2 as mesos__py_dot_v1_dot_history__pb2
 from mesos_py.v1 import transfer_pb2 as mesos__py_dot_v1_dot_transfer__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
+GRPC_GENERATED_VERSION = '1.75.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -25,7 +25,7 @@ from tools.archive import binaries
 _ROOT: Final = Path(__file__).parents[2]
 _FILES: Final = Path(__file__).with_name("files")
 _PROJECT: Final = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
-_PYTHON: Final = "3.13"
+_PYTHON: Final = (_ROOT / ".python-version").read_text().strip()
 _LIB: Final = f"lib/python{_PYTHON}"
 _EXTRAS: Final = ("docker", "notify", "futures")
 # Hosts have their own CA store and GCC runtime. The other packages are unused, or under the GPL.

@@ -16,7 +16,7 @@ from tests.kit.local import LIMIT_S, environment
 from tests.kit.waiting import Deadline
 from tests.kit.wheels import ROOT, SOURCES, build_wheel
 
-CONDA = ("3.12", "3.13", "3.14")
+CONDA = ("3.14", "3.15")
 EXTENDED = [pytest.param(version, marks=pytest.mark.extended) for version in CONDA]
 CLI = ("-P", "-m", "mesos_py.cli")
 RDD_JOB = """
